@@ -25,6 +25,7 @@ use crate::support::fixtures::{
 };
 use crate::support::sandbox_errors::{ADDRESS_TAKEN, POOL_FULL, of_calico};
 use crate::support::shell::{NOW, dump, golden, name, run, session};
+use crate::support::wording::wording;
 
 fn doctor(cluster: &Cluster) -> Diagnosed {
     Diagnosed::of(cluster, &[])
@@ -41,21 +42,20 @@ fn a_cluster_with_starting_pods_is_healthy() {
 
 #[test]
 fn leaks_need_a_person_unless_the_operator_releases_them() {
+    let wording = wording!();
     let cluster = roomy().leaking("10.0.0.8/29", "a", 3);
     let found = with_operator(&cluster, "mode: enforce");
     assert_eq!(found.needs(&[]).area("leaks"), "attention");
-    found.says("it is unknown whether it does");
-    for (config, why) in [
-        ("mode: audit", "audit mode"),
-        ("mode: enforce\npaused: true", "paused"),
-        ("mode: enforce\ngc: {leakGracePeriod: 0s}", "period of 0"),
-        (
-            "mode: enforce\nbrake: {minAddresses: 3, maxShare: 0.2}",
-            "3 of 10 addresses",
-        ),
+    found.reports(&["leaks"]).worded(&wording);
+    assert_eq!(found.commands(), [""; 0]);
+    for config in [
+        "mode: audit",
+        "mode: enforce\npaused: true",
+        "mode: enforce\ngc: {leakGracePeriod: 0s}",
+        "mode: enforce\nbrake: {minAddresses: 3, maxShare: 0.2}",
     ] {
         let found = with_operator(&cluster, config);
-        found.needs(&["leaks"]).says(why);
+        found.needs(&["leaks"]).worded(&wording);
         let commands = found.commands();
         assert_eq!(commands.len(), 1, "{commands:?}");
         let release = "ipamctl release --all-leaked --config=";
@@ -67,6 +67,7 @@ fn leaks_need_a_person_unless_the_operator_releases_them() {
 
 #[test]
 fn the_circuit_breaker_is_forecast_without_an_operator() {
+    let wording = wording!();
     let leaked = |blocks: usize| {
         let cluster = roomy().pool("large", "10.1.0.0/16");
         let cidrs = (0..blocks).map(|n| format!("10.1.{n}.0/29"));
@@ -74,17 +75,20 @@ fn the_circuit_breaker_is_forecast_without_an_operator() {
     };
     leaked(13)
         .needs(&["leaks"])
-        .says("104 of 106")
-        .says("circuit breaker");
-    assert!(!leaked(12).item.to_string().contains("circuit breaker"));
+        .affects_count(104)
+        .worded(&wording);
+    let below = leaked(12);
+    below.needs(&["leaks"]).worded(&wording);
+    assert_eq!(below.problems()[0]["steps"][0]["makeSure"], json!(null));
 }
 
 #[test]
 fn the_leaks_of_a_mass_departure_are_not_released_in_bulk() {
+    let wording = wording!();
     let cluster = roomy().leaking("10.0.0.8/29", "gone-1", 8);
     let cluster = cluster.leaking("10.0.0.16/29", "gone-2", 8);
     let found = Diagnosed::of(&cluster, &["--complete", "Node"]);
-    found.needs(&["leaks"]).says("the machines are gone");
+    found.needs(&["leaks"]).worded(&wording);
     assert!(!found.item.to_string().contains("--all-leaked"));
     assert!(found.item.to_string().contains("check --only departed"));
     let mixed = cluster.leaking("10.0.0.24/29", "a", 1);
@@ -109,10 +113,8 @@ fn a_lock_is_one_problem_with_its_pods_and_comes_first() {
     let cluster = roomy().change("ClusterInformation", locked.clone());
     doctor(&cluster).needs(&["locked"]);
     let found = doctor(&cluster.with_waiting(3, "a"));
-    found
-        .needs(&["locked"])
-        .says("3 pods cannot start")
-        .says("makeSure");
+    found.needs(&["locked"]).affects_count(3);
+    assert!(found.problems()[0]["steps"][0]["makeSure"].is_string());
     assert_eq!(found.commands(), ["ipamctl unlock"]);
     assert_eq!(found.area("pods"), "problem");
     let both = full(0).change("ClusterInformation", locked);
@@ -121,16 +123,16 @@ fn a_lock_is_one_problem_with_its_pods_and_comes_first() {
 
 #[test]
 fn free_addresses_clear_ipam_only_if_the_events_agree() {
+    let wording = wording!();
     let cluster = roomy().waiting("w", "a");
     doctor(&cluster)
         .needs(&["waits-unexplained"])
-        .says("CNI configuration");
+        .worded(&wording);
     let refused = &of_calico(POOL_FULL);
     doctor(&cluster.clone().failing("w", refused))
         .needs(&["ipam-error-despite-room"])
-        .says("wait for the retry")
-        .says("CNI configuration")
-        .says(POOL_FULL);
+        .worded(&wording)
+        .mentions(&[POOL_FULL]);
     let by_calico = &of_calico("error getting ClusterInformation: connection is unauthorized");
     doctor(&cluster.clone().failing("w", by_calico)).needs(&["sandbox-fails"]);
     let found = doctor(&cluster.clone().failing("another-pod", refused));
@@ -143,6 +145,7 @@ fn free_addresses_clear_ipam_only_if_the_events_agree() {
 
 #[test]
 fn a_disabled_pool_in_the_cni_configuration_is_the_cause() {
+    let wording = wording!();
     let config = json!({"ipam": {"ipv4_pools": ["10.1.0.0/24"]}}).to_string();
     let cluster = roomy()
         .pool("old", "10.1.0.0/24")
@@ -151,15 +154,18 @@ fn a_disabled_pool_in_the_cni_configuration_is_the_cause() {
         .with(json!({"metadata": {"namespace": "kube-system"},
             "data": {"cni_network_config": config}}))
         .waiting("w", "a");
-    cluster.waits(2, "calico-config names pool 10.1.0.0/24, which is disabled");
+    cluster.waits(2, "pool-named-wrongly").worded(&wording);
     let found = doctor(&cluster);
-    found.needs(&["pool-named-wrongly"]).says("ipv4_pools");
+    found
+        .needs(&["pool-named-wrongly"])
+        .mentions(&["ipv4_pools"]);
     let restart = "kubectl -n kube-system rollout restart daemonset/calico-node";
     assert_eq!(found.commands().last(), Some(&restart));
 }
 
 #[test]
 fn a_fixed_address_is_freed_from_an_old_sandbox_or_a_leak() {
+    let wording = wording!();
     let asking = |owner: &str| {
         let owner = json!({"namespace": "ns", "pod": owner, "node": "a"});
         let cluster = roomy().block("10.0.0.8/29", "a", &[owner]);
@@ -169,9 +175,11 @@ fn a_fixed_address_is_freed_from_an_old_sandbox_or_a_leak() {
     };
     let starting = asking("w").with(annotated("podIP", "10.0.0.8/32"));
     let without_failure = starting.clone().failing("another-pod", "failed");
-    without_failure.waits(0, "a later step");
+    without_failure
+        .waits(0, "waits-with-address")
+        .worded(&wording);
     let ended = starting.with(json!({"status": {"phase": "Running"}}));
-    ended.waits(2, "an earlier sandbox");
+    ended.waits(2, "old-sandbox").worded(&wording);
     let steps = [
         "kubectl delete pod -n ns w",
         "ipamctl release --all-leaked -n ns --node a",
@@ -185,6 +193,7 @@ fn a_fixed_address_is_freed_from_an_old_sandbox_or_a_leak() {
 
 #[test]
 fn a_recent_fixed_address_is_no_leak_for_a_successor_of_the_same_name() {
+    let wording = wording!();
     for (allocated, warns) in [("20:30", true), ("20:20", false)] {
         let timestamp = format!("2026-11-29 {allocated}:00 +0000 UTC");
         let owner = json!({"namespace": "ns", "pod": "w", "node": "a", "timestamp": timestamp});
@@ -193,8 +202,9 @@ fn a_recent_fixed_address_is_no_leak_for_a_successor_of_the_same_name() {
             .waiting("w", "a");
         let cluster = cluster.with(annotated("ipAddrs", r#"["10.0.0.8"]"#));
         let found = doctor(&cluster.failing("w", &of_calico(ADDRESS_TAKEN)));
-        let problem = found.needs(&["old-sandbox"]).item.to_string();
-        assert_eq!(problem.contains("not under the same name before"), warns);
+        found.needs(&["old-sandbox"]).worded(&wording);
+        let condition = text(&found.problems()[0]["steps"][0]["makeSure"]);
+        assert_eq!(condition.contains("2026-11-29T"), warns, "{condition}");
     }
 }
 
@@ -218,38 +228,36 @@ fn a_node_without_a_tunnel_is_one_problem_with_its_pods() {
             .waiting("w", "b")
     };
     let found = doctor(&cluster("10.0.0.0/24"));
-    found
-        .needs(&["tunnel-missing"])
-        .says("1 pod waits for calico-node: ns/w");
+    found.needs(&["tunnel-missing"]).mentions(&["ns/w"]);
     assert_eq!(found.area("pods"), "problem");
     let found = doctor(&cluster("10.0.0.0/29"));
     found
         .needs(&["strict-affinity"])
-        .says("restart calico-node on b");
+        .suggests(&["spec.nodeName=b"]);
 }
 
 #[test]
 fn many_pods_with_one_cause_fit_on_one_screen() {
+    let wording = wording!();
     let file = dump(&full(0).with_waiting(200, "a").complete().0);
-    for (command, total) in [
-        ("doctor", "200 pods cannot start"),
-        ("stuck", "200 pods wait for an address, with 1 cause."),
-    ] {
+    for command in ["doctor", "stuck"] {
         let line = format!("{command} --now {NOW}");
         let out = session(&[&line], &["--from", name(&file)], Some("80"));
         let lines = out.lines().skip(1).filter(|line| !line.starts_with('['));
         let lines = Vec::from_iter(lines.filter(|line| !line.is_empty()));
-        assert!(lines.len() <= 22 && out.contains(total), "{out}");
+        assert!(lines.len() <= 22 && out.contains("200"), "{out}");
         assert!(lines.iter().all(|line| line.chars().count() <= 80), "{out}");
+        wording.add(&out);
     }
 }
 
 #[test]
 fn stuck_counts_the_pods_that_are_too_young_to_be_listed() {
+    let wording = wording!();
     let file = dump(&full(0).waiting("w", "a").with(young()).0);
     let (out, _, status) = run(&["stuck", "--now", NOW, "--from", name(&file)]);
-    let counted = "1 younger pod has no address, and IPAM refuses 1";
-    assert!(out.contains(counted) && status == Some(0), "{out}");
+    assert_eq!(status, Some(0), "{out}");
+    wording.add(&out);
 }
 
 #[test]
@@ -284,37 +292,42 @@ fn a_used_up_range_of_host_local_is_not_healthy() {
     );
     doctor(&cluster.failing("w", used_up))
         .needs(&["waits-for-other-plugin"])
-        .says("host-local");
+        .mentions(&["host-local"]);
 }
 
 #[test]
 fn steps_that_name_one_pod_do_not_forget_the_others() {
+    let wording = wording!();
     let invalid = |cluster: Cluster, pod: &str| {
         cluster
             .waiting(pod, "a")
             .with(annotated("ipv4pools", "default"))
     };
     let one = invalid(roomy(), "v");
-    assert!(!doctor(&one).item.to_string().contains("do the same"));
-    doctor(&invalid(one, "w"))
+    let steps = |found: &Diagnosed| found.problems()[0]["steps"].as_array().map(Vec::len);
+    assert_eq!(steps(&doctor(&one)), Some(1));
+    let found = doctor(&invalid(one, "w"));
+    found
         .needs(&["invalid-annotation"])
-        .says("do the same for 1 more pod");
+        .affects(&["ns/v", "ns/w"])
+        .worded(&wording);
+    assert_eq!(steps(&found), Some(2));
 }
 
 #[test]
 fn the_released_reason_of_stuck_stays_unless_an_event_contradicts_it() {
+    let wording = wording!();
     let released = "IPAM has free addresses for the pod, so it waits for something else";
-    let corrected = "IPAM has free addresses for the pod now, but the last attempt failed in IPAM";
-    let unknown = "the sandbox fails with an unknown error, so IPAM may be the cause despite its \
-                   free addresses";
     let cluster = || roomy().waiting("w", "a");
-    for (cluster, want) in [
-        (cluster(), released),
-        (cluster().failing("another-pod", "IPAM failed"), released),
-        (cluster().failing("w", "no space left on device"), unknown),
-        (cluster().failing("w", &of_calico(POOL_FULL)), corrected),
+    for (cluster, is_released) in [
+        (cluster(), true),
+        (cluster().failing("another-pod", "IPAM failed"), true),
+        (cluster().failing("w", "no space left on device"), false),
+        (cluster().failing("w", &of_calico(POOL_FULL)), false),
     ] {
-        assert_eq!(cluster.run(&["stuck"]).0[0]["reason"], want);
+        let (pods, ..) = cluster.run(&["stuck"]);
+        assert_eq!(pods[0]["reason"] == released, is_released, "{pods:?}");
+        wording.add_field(&pods, "reason");
     }
 }
 

@@ -11,8 +11,10 @@ use ipam_tests::lab::cluster::{Cluster, annotated};
 use serde_json::{Value, json};
 
 use crate::support::cluster::text;
+use crate::support::printed::Printed;
 use crate::support::shell::{NOW, dump, golden, name, run, session};
-use crate::support::simulated::{listed, refuses};
+use crate::support::simulated::{created, listed, ran};
+use crate::support::wording::wording;
 
 pub const DRAIN: &str = "drain old --skip-templates";
 const OLD: &str = r#"["old"]"#;
@@ -100,7 +102,7 @@ pub fn only_reserves(list: &Value, range: &str) {
     let [known] = commands_with_probe(list)[..] else {
         panic!("{list:#}");
     };
-    let reserved = &crate::support::simulated::created(known)["spec"]["reservedCIDRs"];
+    let reserved = &created(known)["spec"]["reservedCIDRs"];
     assert_eq!(*reserved, json!([range]));
 }
 
@@ -122,9 +124,9 @@ pub fn is_kept_by(cluster: &Cluster, resident: &str, want: &[&str]) {
     assert_eq!(commands(&list), want, "{list:#}");
 }
 
-/// Asserts that there is neither a verdict nor a command, for a reason with this text.
+/// Asserts that there is neither a verdict nor a command, and returns the reasons.
 #[track_caller]
-pub fn is_in_doubt(cluster: &Cluster, command: &str, why: &str) {
+pub fn is_in_doubt(cluster: &Cluster, command: &str) -> Printed {
     let (list, code) = listed(Some(cluster), command);
     let summary = &list["summary"];
     assert_eq!(
@@ -132,8 +134,9 @@ pub fn is_in_doubt(cluster: &Cluster, command: &str, why: &str) {
         ("unknown", 2),
         "{list:#}"
     );
-    assert!(summary["reasons"].to_string().contains(why), "{list:#}");
     assert_eq!(summary["steps"], json!([]));
+    let reasons: Vec<&str> = items(&summary["reasons"]).map(text).collect();
+    Printed(reasons.join("\n"))
 }
 
 #[test]
@@ -312,44 +315,34 @@ fn whatever_would_make_a_new_pod_hang_counts() {
 
 #[test]
 fn an_incomplete_or_damaged_dump_proves_nothing() {
-    is_in_doubt(&drained(), "drain old", "may lack templates");
+    let wording = wording!();
+    is_in_doubt(&drained(), "drain old").worded(&wording);
     for kind in ["Pod", "Node", "Namespace", "IPAMBlock"] {
         let mut cluster = drained();
         cluster.0.retain(|object| object["kind"] != kind);
-        is_in_doubt(&cluster, DRAIN, kind);
+        is_in_doubt(&cluster, DRAIN).mentions(&[kind]);
     }
     let mut filtered = drained().block("10.0.0.0/29", "a", &[owner("x")]);
     filtered.0.pop();
-    is_in_doubt(&filtered, DRAIN, "IPAMBlock");
+    is_in_doubt(&filtered, DRAIN).mentions(&["IPAMBlock"]);
     for kind in ["Pod", "Node", "Namespace"] {
         let cluster = drained().core(kind, "bad").with(json!({"spec": 7}));
-        is_in_doubt(&cluster, DRAIN, "cannot be decoded");
+        is_in_doubt(&cluster, DRAIN).worded(&wording);
     }
     let block = drained().block("10.0.0.0/29", "a", &[]);
-    is_in_doubt(
-        &block.with(json!({"spec": {"allocations": 7}})),
-        DRAIN,
-        "cannot be decoded",
-    );
-    is_in_doubt(
-        &drained().pod("x", "a", "10.0.0.?"),
-        DRAIN,
-        "Pod/ns/x cannot be decoded",
-    );
+    is_in_doubt(&block.with(json!({"spec": {"allocations": 7}})), DRAIN).worded(&wording);
+    is_in_doubt(&drained().pod("x", "a", "10.0.0.?"), DRAIN).mentions(&["Pod/ns/x"]);
     let locked = drained().change(
         "ClusterInformation",
         json!({"spec": {"datastoreReady": false}}),
     );
-    is_in_doubt(&locked, DRAIN, "locked");
-    is_in_doubt(
-        &drained().pool("wide", "10.0.0.0/24"),
-        DRAIN,
-        "pool wide overlaps it",
-    );
+    is_in_doubt(&locked, DRAIN).worded(&wording);
+    is_in_doubt(&drained().pool("wide", "10.0.0.0/24"), DRAIN).mentions(&["wide"]);
 }
 
 #[test]
 fn nothing_is_disabled_or_restarted_while_other_pools_lack_room() {
+    let wording = wording!();
     let shortfall = |cluster: &Cluster, command: &str| {
         let (list, code) = listed(Some(&enabled(cluster.clone())), command);
         let add = "ipamctl simulate --add-pool old-2=CIDR";
@@ -387,11 +380,8 @@ fn nothing_is_disabled_or_restarted_while_other_pools_lack_room() {
 
     let third = drained().resident().pool("third", "10.2.0.0/28");
     let (list, _) = listed(Some(&enabled(third)), &format!("{DRAIN} --to third"));
-    let first = text(&list["summary"]["steps"][0]["description"]);
-    assert!(
-        first.starts_with("1 pod would move to new instead of third"),
-        "{first}"
-    );
+    assert_eq!(list["summary"]["room"]["pods"], json!({"new": 1}));
+    printed_plan(&list).worded(&wording);
     assert_eq!(commands(&list), [""; 0]);
 }
 
@@ -399,6 +389,16 @@ fn nothing_is_disabled_or_restarted_while_other_pools_lack_room() {
 pub fn advice(list: &Value) -> Vec<&str> {
     let steps = items(&list["summary"]["steps"]);
     steps.map(|step| text(&step["description"])).collect()
+}
+
+/// Returns the descriptions and the commands of all steps, one in each line.
+pub fn printed_plan(list: &Value) -> Printed {
+    let mut lines = Vec::new();
+    for step in items(&list["summary"]["steps"]) {
+        lines.push(text(&step["description"]).to_owned());
+        lines.extend(items(&step["commands"]).map(|command| format!("    {}", text(command))));
+    }
+    Printed(lines.join("\n"))
 }
 
 #[test]
@@ -430,10 +430,7 @@ fn no_pod_is_replaced_that_would_get_no_address_of_the_other_family() {
     let both = served(both).workload("apps/v1", "StatefulSet", "s", template);
     let (list, _) = listed(Some(&both), DRAIN);
     assert_eq!(commands(&list), [""; 0]);
-    assert!(
-        advice(&list)[2].contains("(template-annotation)"),
-        "{list:#}"
-    );
+    assert!(advice(&list)[2].contains("template-annotation"), "{list:#}");
 }
 
 #[test]
@@ -462,18 +459,18 @@ fn the_first_step_names_what_pods_would_lose_in_their_next_pool() {
         let spec = json!({ "spec": spec });
         let mut cluster = drained().resident().change("IPPool", spec.clone());
         let (list, _) = listed(Some(&cluster), DRAIN);
-        let want = format!("new has another {lost}");
-        assert!(advice(&list)[0].contains(&want), "{list:#}");
+        assert!(advice(&list)[0].contains(lost), "{list:#}");
 
         cluster.0.retain(|pool| pool["metadata"]["name"] != "new");
         let same = cluster.pool("new", "10.1.0.0/28").with(spec);
         let (list, _) = listed(Some(&same), DRAIN);
-        assert!(!advice(&list).concat().contains("has another"), "{list:#}");
+        assert!(!advice(&list).concat().contains(lost), "{list:#}");
     }
 }
 
 #[test]
 fn the_deletion_tells_of_blocks_that_it_leaves_behind() {
+    let wording = wording!();
     let empty_block = drained().block("10.0.0.0/29", "a", &[]);
     let mut native = empty_block.clone();
     native.0.retain(|object| object["kind"] != "IPAMConfig");
@@ -483,18 +480,15 @@ fn the_deletion_tells_of_blocks_that_it_leaves_behind() {
             object["spec"]["deleted"] = false.into();
         }
     }
-    for (cluster, stays) in [(drained(), false), (empty_block, true), (native, true)] {
+    for cluster in [drained(), empty_block, native] {
         let (list, _) = listed(Some(&cluster), DRAIN);
-        assert_eq!(
-            advice(&list)[1].contains("1 empty block"),
-            stays,
-            "{list:#}"
-        );
+        wording.add(advice(&list)[1]);
     }
 }
 
 #[test]
 fn a_pool_of_the_tigera_operator_is_changed_in_its_installation() {
+    let wording = wording!();
     let label =
         json!({"metadata": {"labels": {"app.kubernetes.io/managed-by": "tigera-operator"}}});
     let managed = drained().change("IPPool", label);
@@ -503,21 +497,14 @@ fn a_pool_of_the_tigera_operator_is_changed_in_its_installation() {
     let closed = old
         .clone()
         .change("IPPool", json!({"spec": {"nodeSelector": "!all()"}}));
-    for (cluster, says, status) in [
+    for (cluster, setting, status) in [
         (enabled(managed.clone()), "disableNewAllocations: true", 2),
-        (
-            managed,
-            "Remove 10.0.0.0/27 from spec.calicoNetwork.ipPools",
-            0,
-        ),
+        (managed, "spec.calicoNetwork.ipPools", 0),
         (old, "!all()", 2),
-        (closed, "Remove 10.0.0.0/27", 0),
+        (closed, "10.0.0.0/27", 0),
     ] {
         let (list, code) = listed(Some(&cluster), DRAIN);
-        assert!(
-            list["summary"]["steps"].to_string().contains(says),
-            "{list:#}"
-        );
+        printed_plan(&list).mentions(&[setting]).worded(&wording);
         let edit = "kubectl edit installation.operator.tigera.io/default";
         assert_eq!((commands(&list)[0], code), (edit, status));
     }
@@ -546,7 +533,11 @@ fn a_watch_ends_when_the_pool_can_be_deleted() {
         "--from",
         name(&file),
     ]);
-    assert_eq!((out.matches("Safe: ").count(), code), (1, Some(0)), "{out}");
+    assert_eq!(
+        (out.matches("kubectl delete").count(), code),
+        (1, Some(0)),
+        "{out}"
+    );
 
     // A script must not take the end of the output for that.
     let (reader, writer) = std::io::pipe().expect("a pipe");
@@ -559,24 +550,23 @@ fn a_watch_ends_when_the_pool_can_be_deleted() {
 
 #[test]
 fn bad_pools_are_refused() {
+    let wording = wording!();
     let cluster = drained()
         .pool("v6", "fd00::/120")
         .pool("twin", "10.1.0.0/28");
-    refuses(
-        Some(&cluster),
-        &[
-            ("drain", "<POOL>"),
-            (
-                "drain olf",
-                "there is no pool olf; the pools are new (10.1.0.0/28), old",
-            ),
-            ("drain 10.0.0.0/28", "there is no pool 10.0.0.0/28"),
-            ("drain 10.1.0.0/28", "give a name"),
-            ("drain old --to old", "that are to be drained"),
-            ("drain old --to v6", "other address family"),
-            ("drain new --to old", "which is disabled"),
-        ],
-    );
+    for command in [
+        "drain",
+        "drain olf",
+        "drain 10.0.0.0/28",
+        "drain 10.1.0.0/28",
+        "drain old --to old",
+        "drain old --to v6",
+        "drain new --to old",
+    ] {
+        let (out, err, code) = ran(Some(&cluster), command);
+        assert_eq!((out.as_str(), code), ("", 1), "{command}: {err}");
+        wording.add(&format!("$ ipamctl {command}\n{err}"));
+    }
 }
 
 #[test]

@@ -14,8 +14,10 @@ use serde_json::{Value, json};
 use crate::support::cluster::text;
 use crate::support::fixtures::{config, of_pod, two_pools};
 use crate::support::lab::{Lab, lab};
+use crate::support::printed::Printed;
 use crate::support::schema::assert_described;
 use crate::support::shell::{NOW, dump, ipamctl, name, result, run, words};
+use crate::support::wording::wording;
 
 /// Runs a command on the dump of a cluster, and returns its standard output and error.
 fn on_dump(cluster: &Cluster, command: &str) -> (String, String) {
@@ -72,16 +74,17 @@ fn with_leaks(blocks: u32) -> Cluster {
 
 #[test]
 fn the_forecast_of_a_release_counts_in_mode_pause_and_circuit_breaker() {
+    let wording = wording!();
     let enforce = "mode: enforce\ngc: {leakGracePeriod: 7m}";
-    for (blocks, settings, release, needs_user) in [
-        (1, enforce, "if the operator works, 7 min", false),
-        (1, "mode: audit", "audit mode", true),
-        (1, "mode: enforce\npaused: true", "paused", true),
-        (1, "mode: enforce\ngc: {leakGracePeriod: 0s}", "of 0", true),
-        (1, "", "only by an operator in enforce mode, 15 min", true),
-        (12, enforce, "if the operator works, 7 min", false),
-        (13, enforce, "circuit breaker", true),
-        (13, "", "circuit breaker", true),
+    for (blocks, settings, needs_user) in [
+        (1, enforce, false),
+        (1, "mode: audit", true),
+        (1, "mode: enforce\npaused: true", true),
+        (1, "mode: enforce\ngc: {leakGracePeriod: 0s}", true),
+        (1, "", true),
+        (12, enforce, false),
+        (13, enforce, true),
+        (13, "", true),
     ] {
         let file = config(settings);
         let command = match settings {
@@ -89,7 +92,7 @@ fn the_forecast_of_a_release_counts_in_mode_pause_and_circuit_breaker() {
             _ => format!("explain 10.1.0.1 --config {}", name(&file)),
         };
         let item = first_item(&with_leaks(blocks), &command);
-        assert!(text(&item["release"]).contains(release), "{item:#}");
+        wording.add(text(&item["release"]));
         let is_advised = text(&item["remedy"]).contains("`ipamctl release --all-leaked");
         assert_eq!(is_advised, needs_user, "{item:#}");
     }
@@ -98,9 +101,10 @@ fn the_forecast_of_a_release_counts_in_mode_pause_and_circuit_breaker() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "needs tests/tools"]
 async fn without_an_operator_the_remedy_releases_the_leak() {
+    let wording = wording!();
     let lab = lab(two_pools().block("10.1.0.0/29", "a", &[of_pod("gone", "a")])).await;
     let (out, _) = live(&lab, "explain 10.1.0.0");
-    assert!(out.contains("no operator is installed"), "{out}");
+    wording.add(&out);
     follow(&out);
     let kept = Vec::from_iter(lab.allocated().await.iter().map(ToString::to_string));
     assert_eq!(kept, ["10.2.0.0"]);
@@ -108,6 +112,7 @@ async fn without_an_operator_the_remedy_releases_the_leak() {
 
 #[test]
 fn an_owner_has_its_address_since_a_time_and_an_earlier_time_is_warned_of() {
+    let wording = wording!();
     let mut owner = of_pod("web", "a");
     owner["timestamp"] = "2026-11-20 09:30:00.5 +0100 CET".into();
     let cluster = two_pools()
@@ -117,7 +122,7 @@ fn an_owner_has_its_address_since_a_time_and_an_earlier_time_is_warned_of() {
         let item = first_item(&cluster, &format!("{command} 10.1.0.0"));
         assert_eq!(item["since"], "2026-11-20T08:30:00Z");
         let (out, _) = on_dump(&cluster, &format!("{command} 10.2.0.0"));
-        assert!(words(&out).contains("Since: not recorded"), "{out}");
+        wording.add(&out);
 
         let at = |ip, time| {
             on_dump(
@@ -126,7 +131,7 @@ fn an_owner_has_its_address_since_a_time_and_an_earlier_time_is_warned_of() {
             )
         };
         let (out, err) = at("10.1.0.0", "08:30:00");
-        assert!(words(&out).contains("Since: 2026-11-20T08:30:00Z"), "{out}");
+        assert!(words(&out).contains("2026-11-20T08:30:00Z"), "{out}");
         assert!(!err.contains("warning"), "{err}");
         // An address that is free today may have had an owner then.
         for ip in ["10.1.0.0", "10.1.0.5"] {
@@ -146,25 +151,29 @@ fn restored() -> Cluster {
         .with(json!({"status": {"containerStatuses": [running]}}))
 }
 
-/// Commands that show 10.2.0.1, each with a part of what it must say.
-const OF_THE_UNALLOCATED: [(&str, &str); 7] = [
-    ("show --ip 10.2.0.1", "IP 10.2.0.1 is in use by pod ns/late"),
-    ("explain 10.2.0.1", "Assignable: yes, although it is in use"),
-    ("explain ns/late", "in use by pod ns/late, although"),
-    ("explain node/a", "10.2.0.1 not-allocated used-unallocated"),
-    ("show", "1 address is in use without an allocation"),
-    ("show --blocks", "1 address is in use without an allocation"),
-    ("show --node a", "1 address is in use without an allocation"),
+/// Commands that show 10.2.0.1.
+const OF_THE_UNALLOCATED: [&str; 7] = [
+    "show --ip 10.2.0.1",
+    "explain 10.2.0.1",
+    "explain ns/late",
+    "explain node/a",
+    "show",
+    "show --blocks",
+    "show --node a",
 ];
 
 #[test]
 fn no_view_denies_an_address_that_is_in_use_without_an_allocation() {
-    for (command, want) in OF_THE_UNALLOCATED {
-        let out = words(&on_dump(&restored(), command).0);
-        assert!(out.contains(want) && out.contains("ipamctl adopt"), "{out}");
+    let wording = wording!();
+    for command in OF_THE_UNALLOCATED {
+        Printed(on_dump(&restored(), command).0)
+            .suggests(&["ipamctl adopt"])
+            .worded(&wording);
         if !command.contains("late") {
             let (out, _) = on_dump(&two_pools(), command);
-            assert!(!out.contains("adopt") && !out.contains("although"), "{out}");
+            Printed(out)
+                .never_suggests(&["ipamctl adopt"])
+                .worded(&wording);
         }
     }
     for command in ["show --ip 10.2.0.1", "explain 10.2.0.1"] {
@@ -185,10 +194,10 @@ fn no_view_denies_an_address_that_is_in_use_without_an_allocation() {
 #[ignore = "needs tests/tools"]
 async fn no_narrow_read_denies_it_and_the_remedy_allocates_it() {
     let lab = lab(restored()).await;
-    for (command, want) in OF_THE_UNALLOCATED {
+    for command in OF_THE_UNALLOCATED {
         let (out, err) = live(&lab, command);
-        assert!(words(&out).contains(want), "{command}: {out}");
-        assert!(!err.contains("without --full"), "{command}: {err}");
+        Printed(out).suggests(&["ipamctl adopt"]);
+        assert!(!err.contains("--full"), "{command}: {err}");
     }
     follow(&live(&lab, "show --ip 10.2.0.1").0);
     let (out, err) = live(&lab, "show --ip 10.2.0.1");

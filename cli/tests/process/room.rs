@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 
 use crate::support::cluster::{Examined as _, text};
 use crate::support::shell::{GROUPS, NOW, dump, golden, ipamctl, name, result, session};
+use crate::support::wording::wording;
 
 /// Returns a pool of four blocks, of which node `a` has filled one, and `b` has begun another.
 fn cluster(version: &str) -> Cluster {
@@ -189,9 +190,7 @@ fn room_is_shown_in_80_columns() {
         let all = session(&["room -o name"], &["--from", name(&file)], None);
         shown += &format!("# without {kind}\n{}", all.replace(name(&file), "dump"));
     }
-    let of_loader = |line: &&str| line.starts_with("[stderr] note: ") && line.contains("the dump");
-    let lines = shown.split_inclusive('\n');
-    golden("room.txt", lines.filter(|line| !of_loader(line)).collect());
+    golden("room.txt", shown);
 }
 
 #[test]
@@ -227,16 +226,17 @@ fn a_node_is_listed_with_each_family_that_one_of_its_pods_has() {
 
 #[test]
 fn nodes_that_count_on_the_same_last_block_are_told_so() {
+    let wording = wording!();
     let open = cluster("v3.32.0").used("10.0.0.16/29", "b", 8);
-    let says = |cluster: &Cluster| {
+    let is_contested = |cluster: &Cluster| {
         let file = dump(&cluster.0);
         let mut command = ipamctl(&["room", "--from", name(&file)]);
         let (text, ..) = result(&command.env("COLUMNS", "300").output().expect("runs"));
-        text.contains("2 nodes cannot borrow and are about to need a block")
+        wording.add(&text);
+        cluster.run(&["room"]).0[0]["contested"] == true
     };
-    assert!(!says(&open));
+    assert!(!is_contested(&open));
     let strict = open.strict();
-    assert!(says(&strict));
-    assert_eq!(strict.run(&["room"]).0[0]["contested"], true);
-    assert!(!says(&strict.pool("q", "10.1.0.0/29")));
+    assert!(is_contested(&strict));
+    assert!(!is_contested(&strict.pool("q", "10.1.0.0/29")));
 }

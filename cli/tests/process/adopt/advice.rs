@@ -5,6 +5,8 @@ use serde_json::{Value, json};
 
 use crate::support::cluster::{items, text};
 use crate::support::diagnosed::Diagnosed;
+use crate::support::printed::Printed;
+use crate::support::wording::wording;
 
 /// The address of the pod in question, which lies in the pod CIDR of its node `b`.
 const IP: &str = "10.0.1.2";
@@ -126,6 +128,7 @@ fn a_pod_of_calicos_plugin_is_adopted_unless_host_local_may_serve_its_node() {
 
 #[test]
 fn the_old_address_of_a_replaced_sandbox_needs_only_patience() {
+    let wording = wording!();
     let owner = json!({"namespace": "ns", "pod": "web", "node": "b"});
     let with_sandbox = |is_ready: &str| {
         let condition = json!({"type": "PodReadyToStartContainers", "status": is_ready});
@@ -141,11 +144,8 @@ fn the_old_address_of_a_replaced_sandbox_needs_only_patience() {
     let replaced = with_block(with_sandbox("False"));
     Diagnosed::of(&replaced, &[]).needs(&[]);
     assert_eq!(adoption(&replaced), ["stale-status"]);
-    let advice = remedy(&replaced);
-    assert!(
-        advice.starts_with("wait: no sandbox uses 10.0.1.2"),
-        "{advice}"
-    );
+    let advice = Printed(remedy(&replaced));
+    assert_eq!(advice.mentions(&[IP]).worded(&wording).commands(), [""; 0]);
 
     let updated = with_sandbox("True").with(json!({"status": {"podIP": "10.0.2.0"}}));
     is_healthy_without_advice(&with_block(updated));

@@ -9,7 +9,9 @@ use crate::support::cluster::{Examined as _, text};
 use crate::support::diagnosed::Diagnosed;
 use crate::support::fixtures::{SandboxEvents as _, with_operator};
 use crate::support::lab::Lab;
+use crate::support::printed::Printed;
 use crate::support::shell::{answered, dump, name, run};
+use crate::support::wording::wording;
 
 const UNKNOWN: &str = "assigner-unknown";
 const UNALLOCATED: &str = "used-unallocated";
@@ -102,7 +104,7 @@ fn pods_in_a_pool_without_any_evidence_are_not_healthy() {
         assert_eq!(found.area(area), "problem", "{area}");
     }
     let findings = ambiguous().finds(2, &["other-ipam", UNKNOWN]);
-    for finding in findings {
+    for finding in findings.iter() {
         assert!(text(&finding["advice"]).contains("--assigned-by calico"));
     }
 }
@@ -208,7 +210,7 @@ fn a_pod_on_a_new_node_does_not_hide_the_steps_for_lost_pools() {
     let cluster = cluster.node("b").waiting("w", "b").failing("w", error);
     let (diagnosis, ..) = examine(&cluster.0, &json!({"ipam-operator/objects": counts}));
     assert!(diagnosis.contains("--add-pool"), "{diagnosis}");
-    assert!(!diagnosis.contains("creates the pool"), "{diagnosis}");
+    assert!(!diagnosis.contains("kubectl logs"), "{diagnosis}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -302,19 +304,12 @@ fn an_allocation_by_calicos_plugin_contradicts_the_statement_of_another_ipam() {
 
 #[test]
 fn no_command_states_an_uncertain_source_as_a_fact() {
+    let wording = wording!();
     let file = dump(&ambiguous().waiting("w", "a").complete().0);
     for command in [&["doctor"][..], &["stuck"], &["room"], &["drain", "p"]] {
         let (out, ..) = run(&[command, &["--from", name(&file)]].concat());
-        let out = Vec::from_iter(out.split_whitespace()).join(" ");
         assert!(!out.is_empty(), "{command:?}");
-        for claim in [
-            "pods get their addresses from host",
-            "pod gets its",
-            "No node gets",
-            "pods get addresses",
-        ] {
-            assert!(!out.contains(claim), "{out}");
-        }
+        wording.add(&out);
     }
 }
 
@@ -430,6 +425,7 @@ async fn a_cluster_answers_through_calico_config_or_its_operator() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "needs tests/tools"]
 async fn a_lost_pool_without_blocks_and_tunnels_is_restored_after_the_answer() {
+    let wording = wording!();
     let without_ranges = without_pool().change("Node", json!({"spec": {"podCIDR": ""}}));
     let lab = lab(&without_ranges.of_type("k8s,bgp")).await;
     let uncertain = diagnose(&lab);
@@ -443,9 +439,9 @@ async fn a_lost_pool_without_blocks_and_tunnels_is_restored_after_the_answer() {
     let ["", adoption, ..] = commands[..] else {
         panic!("{simulated:#}");
     };
-    let asked =
-        "ipv4-1 with cidr 10.0.0.0/16, blockSize 26, nodeSelector `all()` and disabled true";
-    assert!(text(&steps[0]["text"]).contains(asked), "{simulated:#}");
+    Printed(text(&steps[0]["text"]).into())
+        .mentions(&["ipv4-1", "10.0.0.0/16", "26", "all()"])
+        .worded(&wording);
     let pool = json!({"apiVersion": "crd.projectcalico.org/v1", "kind": "IPPool",
         "metadata": {"name": "ipv4-1"},
         "spec": {"cidr": "10.0.0.0/16", "blockSize": 26, "disabled": true}});

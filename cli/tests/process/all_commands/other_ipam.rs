@@ -8,9 +8,9 @@ use serde_json::json;
 use crate::support::cluster::{Examined as _, text};
 use crate::support::lab::Lab;
 use crate::support::shell::{dump, name, run};
+use crate::support::wording::wording;
 
-const HOST_LOCAL: &str =
-    "other-ipam ClusterInformation/default: pods get their addresses from host-local";
+const OTHER_IPAM: &str = "other-ipam ClusterInformation/default";
 
 /// Returns a cluster in which two pods on node a have addresses of a pool without an allocation. The
 /// only allocation is the tunnel address of node b.
@@ -38,10 +38,11 @@ fn known_host_local() -> Cluster {
 
 #[test]
 fn host_local_is_named_once_and_is_no_problem() {
+    let wording = wording!();
     let tunnel =
         json!({"metadata": {"annotations": {"projectcalico.org/IPv4IPIPTunnelAddr": "10.0.1.1"}}});
     let cluster = known_host_local().change("Node", tunnel);
-    cluster.finds(0, &[HOST_LOCAL]);
+    cluster.finds(0, &[OTHER_IPAM]).worded(&wording);
     for command in [&["show"][..], &["top", "pools"], &["stuck"]] {
         let (_, notes, code) = cluster.run(command);
         assert_eq!(
@@ -51,29 +52,31 @@ fn host_local_is_named_once_and_is_no_problem() {
         );
     }
     let waiting = cluster.waiting("w", "a");
-    waiting.waits(0, "gets its address from host-local");
+    waiting.waits(0, "waits-for-other-plugin").worded(&wording);
     let fixed = waiting.with(annotated("ipAddrs", r#"["10.0.1.9"]"#));
-    fixed.waits(2, "rejects the annotation cni.projectcalico.org/ipAddrs");
+    fixed.waits(2, "invalid-annotation").worded(&wording);
 }
 
 #[test]
 fn a_collision_is_named_beside_host_local() {
-    let twice = "used-twice IP/10.0.1.8: reported by pod ns/hit and node b";
+    let wording = wording!();
+    let twice = "used-twice IP/10.0.1.8";
     let cluster = known_host_local().pod("hit", "a", "10.0.1.8");
-    cluster.finds(2, &[twice, HOST_LOCAL]);
+    cluster.finds(2, &[twice, OTHER_IPAM]).worded(&wording);
 }
 
 #[test]
 fn canal_is_recognised_without_any_ipam_object() {
+    let wording = wording!();
     let canal = json!({"spec": {"clusterType": "k8s,canal,kdd"}});
-    let sentence = "other-ipam ClusterInformation/default: this is a Canal cluster";
     let with_pool = unallocated().change("ClusterInformation", canal.clone());
-    with_pool.finds(0, &[sentence]);
+    with_pool.finds(0, &[OTHER_IPAM]).worded(&wording);
     let bare = Cluster::new("v3.26.5")
         .node("a")
         .pod("one", "a", "10.0.1.2");
     bare.change("ClusterInformation", canal)
-        .finds(0, &[sentence]);
+        .finds(0, &[OTHER_IPAM])
+        .worded(&wording);
 }
 
 fn cluster_of_another_plugin() -> Cluster {
@@ -85,19 +88,26 @@ fn cluster_of_another_plugin() -> Cluster {
 
 #[test]
 fn another_plugin_is_named_once() {
+    let wording = wording!();
     let cluster = cluster_of_another_plugin();
-    let sentence = "other-ipam ClusterInformation/default: pods get their addresses from another";
-    cluster.finds(0, &[sentence]);
-    cluster.waiting("w", "a").waits(0, "another network plugin");
+    cluster.finds(0, &[OTHER_IPAM]).worded(&wording);
+    cluster
+        .waiting("w", "a")
+        .waits(0, "waits-for-other-plugin")
+        .worded(&wording);
     let selects_none = json!({"spec": {"nodeSelector": "has(absent)"}});
     let changing = cluster_of_another_plugin().change("IPPool", selects_none);
-    let refusal = "if the node uses Calico's IPAM, the pod gets no address";
-    changing.waiting("w", "a").waits(2, refusal);
+
+    changing
+        .waiting("w", "a")
+        .waits(2, "waits-for-other-plugin")
+        .worded(&wording);
     let disabled = json!({"spec": {"disabled": true}});
     let policy_only = cluster_of_another_plugin().change("IPPool", disabled);
     policy_only
         .waiting("w", "a")
-        .waits(0, "another network plugin");
+        .waits(0, "waits-for-other-plugin")
+        .worded(&wording);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
@@ -125,7 +135,7 @@ async fn a_cluster_that_has_lost_its_pools_and_blocks_is_not_that_of_another_plu
     let text = lab.session(&["check"]);
     assert!(
         !text.contains("other-ipam")
-            && text.contains("been lost")
+            && text.contains("no-pool")
             && text.contains("[exit status 2]"),
         "{text}"
     );
@@ -171,7 +181,7 @@ fn pods_on_a_node_without_calico_need_a_reservation_and_no_adoption() {
 
     for command in [&["show", "--ip"][..], &["explain"]] {
         let (found, _, _) = run(&[command, &["10.0.1.2", "--from", name(&file)]].concat());
-        assert!(found.contains("in use by pod ns/one"), "{found}");
+        assert!(found.contains("pod ns/one"), "{found}");
     }
 }
 
@@ -182,20 +192,26 @@ fn calico() -> Cluster {
 
 #[test]
 fn pods_on_virtual_nodes_are_no_problem() {
+    let wording = wording!();
     // The node has the address of the pod that represents it.
     let own = json!([{"type": "InternalIP", "address": "10.0.0.1"}]);
     let node =
         json!({"metadata": {"labels": {"type": "virtual-kubelet"}}, "status": {"addresses": own}});
     let cluster = calico().node("v").with(node).pod("far", "v", "172.31.0.2");
-    let sentence = "other-ipam ClusterInformation/default: pods on the virtual node v get";
-    cluster.finds(0, &[sentence]);
-    cluster.clone().waiting("w", "v").waits(0, "virtual node");
+    cluster.finds(0, &[OTHER_IPAM]).worded(&wording);
+    cluster
+        .clone()
+        .waiting("w", "v")
+        .waits(0, "waits-for-other-plugin")
+        .worded(&wording);
     let near = cluster.pod("near", "a", "172.31.0.3");
-    near.finds(2, &["outside-pools IP/172.31.0.3", sentence]);
+    near.finds(2, &["outside-pools IP/172.31.0.3", OTHER_IPAM])
+        .worded(&wording);
 }
 
 #[test]
 fn an_address_that_bypasses_ipam_needs_a_reservation() {
+    let wording = wording!();
     let fixed = |ip: &str| {
         let annotation = annotated("ipAddrsNoIpam", &json!([ip]).to_string());
         calico().pod("fixed", "a", ip).with(annotation)
@@ -204,27 +220,33 @@ fn an_address_that_bypasses_ipam_needs_a_reservation() {
     assert!(text(&found[0]["advice"]).contains("IPReservation"));
     fixed("10.0.0.200").reserve("10.0.0.200/32").finds(0, &[]);
     fixed("172.31.0.2").finds(0, &[]);
-    let found = fixed("10.0.0.1").finds(2, &["used-twice IP/10.0.0.1"]);
-    assert!(text(&found[0]["message"]).contains("gives pod ns/fixed the same address"));
+    fixed("10.0.0.1")
+        .finds(2, &["used-twice IP/10.0.0.1"])
+        .worded(&wording);
 }
 
 #[tokio::test]
 #[ignore = "needs tests/tools"]
 async fn a_server_without_the_crds_has_no_calico_or_one_on_etcd() {
+    let wording = wording!();
     let plane = ControlPlane::bare(ApiGroup::V1).await;
     let kubeconfig = plane.access().kubeconfig.expect("a file");
     let kubeconfig = kubeconfig.to_str().expect("text");
-    let says = |command: &str, sentence: &str, status: i32| {
+    let ends_with_a_note = |command: &str, status: i32| {
         let (_, notes, code) = run(&[command, "--kubeconfig", kubeconfig]);
-        let fits = notes.contains(sentence) && notes.lines().count() == 1;
-        assert!(fits && code == Some(status), "{command}: {code:?}: {notes}");
+        assert_eq!(
+            (notes.lines().count(), code),
+            (1, Some(status)),
+            "{command}: {notes}"
+        );
+        wording.add(&notes);
     };
     for (command, status) in [("check", 0), ("stuck", 0), ("show", 1)] {
-        says(command, "Calico is not installed", status);
+        ends_with_a_note(command, status);
     }
     let pod = json!({"metadata": {"name": "c", "labels": {"k8s-app": "calico-node"}},
         "spec": {"containers": [{"name": "c", "image": "i"}]}});
     let client = plane.client().await;
     create(&client, "/api/v1/namespaces/kube-system/pods", &pod).await;
-    says("check", "keeps its data in etcd", 1);
+    ends_with_a_note("check", 1);
 }

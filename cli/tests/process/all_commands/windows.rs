@@ -5,8 +5,7 @@ use serde_json::{Value, json};
 
 use crate::support::cluster::{Examined as _, text};
 use crate::support::simulated::listed;
-
-const SINGLE_BLOCK: &str = "a Windows node gets only one block";
+use crate::support::wording::wording;
 
 /// Returns a pool of 32 blocks, and a Windows node without a block.
 fn empty() -> Cluster {
@@ -27,12 +26,13 @@ fn room(cluster: &Cluster) -> (Value, i32) {
 
 #[test]
 fn the_room_ends_with_the_first_block() {
+    let wording = wording!();
     let (row, status) = room(&full());
     assert_eq!(
         json!([row["room"], row["blockLimit"], status]),
         json!([0, 1, 2])
     );
-    assert!(text(&row["reason"]).contains(SINGLE_BLOCK), "{row}");
+    wording.add(text(&row["reason"]));
     // The node keeps four addresses of its block.
     let beside = empty().node("linux").used("10.0.0.0/29", "linux", 1);
     assert_eq!(room(&beside).0["room"], 4);
@@ -40,7 +40,7 @@ fn the_room_ends_with_the_first_block() {
     assert_eq!(shown[0]["limit"], 1);
     let found = full().run(&["check", "--kind", "node-without-room"]).0;
     assert!(
-        text(&found[0]["advice"]).contains("gets only one block"),
+        text(&found[0]["advice"]).contains("#ipamnodeslowonroom"),
         "{found:?}"
     );
 }
@@ -53,6 +53,7 @@ fn a_second_block_shows_that_the_node_is_not_limited() {
 
 #[test]
 fn the_remedy_is_a_larger_block_and_neither_a_limit_nor_a_further_pool() {
+    let wording = wording!();
     let small = full().change("IPPool", json!({"spec": {"cidr": "10.0.0.0/29"}}));
     for cluster in [full(), small] {
         let cluster = cluster.waiting("next", "w");
@@ -75,7 +76,7 @@ fn the_remedy_is_a_larger_block_and_neither_a_limit_nor_a_further_pool() {
         let excluded = json!({"spec": {"nodeSelector": "kubernetes.io/os != 'windows'"}});
         let followed = added.change("IPPool", excluded);
         assert_eq!(room(&followed).0["room"], 124);
-        followed.waits(0, "IPAM has free addresses");
+        followed.waits(0, "waits-unexplained").worded(&wording);
     }
 }
 

@@ -6,6 +6,8 @@ use serde_json::{Value, json};
 
 use crate::support::cluster::{Examined as _, text};
 use crate::support::shell::{NOW, dump, name, run};
+use crate::support::simulated::prefix_lengths;
+use crate::support::wording::wording;
 
 const LONG_AGO: &str = "2026-01-01T00:00:00Z";
 /// Nine and ten minutes before [`NOW`].
@@ -28,7 +30,7 @@ fn machine(ip: &str, ready: &str) -> Value {
 }
 
 /// Returns what a command prints to a pipe.
-fn says(cluster: &Cluster, command: &[&str]) -> String {
+fn output(cluster: &Cluster, command: &[&str]) -> String {
     let file = dump(&cluster.0);
     let further = ["--from", name(&file), "--now", NOW, "--complete", "Pod"];
     run(&[command, &further].concat()).0
@@ -36,7 +38,7 @@ fn says(cluster: &Cluster, command: &[&str]) -> String {
 
 /// Returns the commands of kubectl that `check` prints.
 fn kubectl(cluster: &Cluster) -> Vec<String> {
-    let text = says(cluster, &["check"]);
+    let text = output(cluster, &["check"]);
     let lines = text
         .lines()
         .filter_map(|line| line.trim_start().strip_prefix("kubectl "));
@@ -71,6 +73,7 @@ const RESTART_ON_B: &str = "delete pod -A -l 'k8s-app in (calico-node,canal,cali
 
 #[test]
 fn a_node_without_its_tunnel_address_is_a_problem_once_it_has_joined() {
+    let wording = wording!();
     let cluster = overlay().node("b").with(machine("192.0.2.2", "True"));
     cluster.clone().with(created(JOINING)).finds(0, &[]);
     cluster
@@ -78,7 +81,7 @@ fn a_node_without_its_tunnel_address_is_a_problem_once_it_has_joined() {
         .with(machine("192.0.2.2", "False"))
         .finds(0, &[]);
     let joined = cluster.with(created(JOINED));
-    joined.finds(2, &["tunnel-missing Node/b: has no ipipTunnelAddress"]);
+    joined.finds(2, &["tunnel-missing Node/b"]).worded(&wording);
     assert_eq!(kubectl(&joined), [RESTART_ON_B]);
     let tunnel = json!({"node": "b", "type": "ipipTunnelAddress"});
     // A Node that was registered again has lost only its annotation.
@@ -92,6 +95,7 @@ fn a_node_without_its_tunnel_address_is_a_problem_once_it_has_joined() {
 
 #[test]
 fn wireguard_needs_an_address_only_where_another_node_has_one() {
+    let wording = wording!();
     let key = with_annotation("projectcalico.org/WireguardPublicKey", "key");
     let host_encryption = Cluster::new("v3.30.0")
         .pool("p", "10.0.0.0/24")
@@ -107,18 +111,21 @@ fn wireguard_needs_an_address_only_where_another_node_has_one() {
     let cluster = host_encryption
         .with(address)
         .block("10.0.0.0/29", "b", &[tunnel]);
-    cluster.finds(2, &["tunnel-missing Node/a: has no wireguardTunnelAddress"]);
+    cluster
+        .finds(2, &["tunnel-missing Node/a"])
+        .worded(&wording);
 }
 
 #[test]
 fn a_dead_node_is_no_problem_unless_a_new_one_has_its_address() {
+    let wording = wording!();
     let dead = overlay().change("Node", machine("192.0.2.1", "Unknown"));
-    let not_ready = "node-not-ready Node/a: is not ready, and keeps 2 addresses and 1 block";
-    dead.finds(0, &[not_ready]);
+    let not_ready = "node-not-ready Node/a";
+    dead.finds(0, &[not_ready]).worded(&wording);
     let replaced = dead.node("b").with(machine("192.0.2.1", "True"));
     let found = replaced.finds(2, &["tunnel-missing Node/b", not_ready]);
-    assert!(text(&found[0]["message"]).contains("while node a, which is not ready"));
-    assert!(text(&found[0]["advice"]).contains("Check first that the machine of a is gone"));
+    found.worded(&wording);
+    wording.add_field(&found[..1], "advice");
     assert_eq!(kubectl(&replaced), ["delete node a", RESTART_ON_B]);
 }
 
@@ -138,20 +145,15 @@ fn of_two_pods_with_one_address_only_the_stranger_is_restarted() {
 
 #[test]
 fn a_restart_is_not_advised_where_it_changes_nothing() {
+    let wording = wording!();
     let shared = overlay().pod("alien", "a", "10.0.0.1");
-    for (more, advice) in [
-        (
-            annotated("ipAddrsNoIpam", r#"["10.0.0.1"]"#),
-            "ipAddrsNoIpam must change first",
-        ),
-        (
-            with_annotation("kubernetes.io/config.mirror", "m"),
-            "the mirror of a static pod",
-        ),
+    for more in [
+        annotated("ipAddrsNoIpam", r#"["10.0.0.1"]"#),
+        with_annotation("kubernetes.io/config.mirror", "m"),
     ] {
         let cluster = shared.clone().with(more);
         assert_eq!(kubectl(&cluster), [""; 0]);
-        assert!(says(&cluster, &["check"]).contains(advice), "{advice}");
+        wording.add_field(&cluster.finds(2, &["used-twice IP/10.0.0.1"]), "advice");
     }
 }
 
@@ -161,18 +163,19 @@ fn a_pod_of_another_plugin_is_restarted_only_after_calico_serves_its_node() {
     let outside = "outside-pools IP/172.31.0.2";
     let early = foreign("2025-12-31T00:00:00Z");
     early.finds(2, &[outside]);
-    assert!(!says(&early, &["check"]).contains("/etc/cni/net.d"));
+    assert!(!output(&early, &["check"]).contains("/etc/cni/net.d"));
     assert_eq!(kubectl(&early), ["delete pod -n ns alien"]);
 
     let found = foreign(JOINED).finds(2, &[outside, "other-plugin Node/a"]);
-    for finding in found {
+    for finding in found.iter() {
         let advice = text(&finding["advice"]);
-        assert!(
-            advice.starts_with("find out which plugin is meant"),
-            "{advice}"
-        );
-        let order = ["/etc/cni/net.d", "kubectl delete"].map(|part| advice.find(part));
-        assert!(order[0].is_some() && order[0] < order[1], "{advice}");
+        let order = [
+            "#pods-of-another-plugin",
+            "/etc/cni/net.d",
+            "kubectl delete",
+        ]
+        .map(|part| advice.find(part));
+        assert!(order[0].is_some() && order.is_sorted(), "{advice}");
     }
     // The blocks of a deleted pool show that its addresses are Calico's.
     let deleted = overlay().used("172.31.0.0/29", "a", 1);
@@ -203,7 +206,7 @@ fn another_plugin_for_all_pods_is_a_problem_if_calico_routes() {
     ] {
         cluster.finds(2, &["other-ipam", "other-plugin Node/a"]);
         assert_eq!(kubectl(cluster), restarts);
-        assert!(says(cluster, &["check"]).contains("#pods-of-another-plugin"));
+        assert!(output(cluster, &["check"]).contains("#pods-of-another-plugin"));
     }
     let intended = routed.change("IPPool", json!({"spec": {"disabled": true}}));
     intended.finds(0, &["other-ipam"]);
@@ -227,7 +230,7 @@ fn a_family_in_use_without_a_pool_is_a_problem_that_no_restart_mends() {
     let deleted = without(overlay(), "IPPool", "p").pool("six", "fd00::/120");
     let (items, _, status) = deleted.run(&["check", "--kind", "no-pool"]);
     assert_eq!((text(&items[0]["object"]), status), ("IPFamily/IPv4", 2));
-    let advice = says(&deleted, &["check"]);
+    let advice = output(&deleted, &["check"]);
     assert!(advice.contains("simulate --add-pool"), "{advice}");
     assert!(!advice.contains("delete pod"), "{advice}");
     deleted
@@ -238,6 +241,7 @@ fn a_family_in_use_without_a_pool_is_a_problem_that_no_restart_mends() {
 
 #[test]
 fn a_node_that_lives_on_borrowed_addresses_is_told_to_add_a_pool() {
+    let wording = wording!();
     let borrowed = json!({"namespace": "ns", "pod": "guest", "node": "b"});
     let cluster = Cluster::new("v3.30.0")
         .pool("p", "10.0.0.0/29")
@@ -247,15 +251,16 @@ fn a_node_that_lives_on_borrowed_addresses_is_told_to_add_a_pool() {
         .with(json!({"status": {"allocatable": {"pods": "2"}}}))
         .block("10.0.0.0/29", "a", &[borrowed])
         .pod("guest", "b", "10.0.0.0");
-    let found = cluster.finds(0, &["node-borrows Node/b: no IPv4 block is left for it"]);
+    let found = cluster.finds(0, &["node-borrows Node/b"]);
+    found.worded(&wording);
     assert!(
-        text(&found[0]["advice"]).contains("add a pool"),
+        text(&found[0]["advice"]).contains("--add-pool"),
         "{found:?}"
     );
-    assert!(says(&cluster, &["room"]).contains("Add a pool"));
+    assert!(output(&cluster, &["room"]).contains("--add-pool"));
     let followed = cluster.pool("q", "10.1.0.0/24");
     followed.finds(0, &[]);
-    assert!(!says(&followed, &["room"]).contains("Add a pool"));
+    assert!(!output(&followed, &["room"]).contains("--add-pool"));
 }
 
 /// Returns a cluster whose pods have filled pool `small`, and in which pool `large` has room.
@@ -267,18 +272,15 @@ fn filled() -> Cluster {
 
 #[test]
 fn a_full_pool_is_a_problem_of_the_namespaces_that_name_it() {
+    let wording = wording!();
     filled().finds(0, &[]);
     let small = annotated("ipv4pools", r#"["small"]"#);
     let by_itself = filled().change("Namespace", small.clone());
     let by_others = filled().core("Namespace", "team").with(small);
     for (cluster, namespace) in [(by_itself, "ns"), (by_others, "team")] {
-        let finding = format!("namespace-without-room Namespace/{namespace}: names the pool small");
+        let finding = format!("namespace-without-room Namespace/{namespace}");
         let found = cluster.finds(2, &[&finding]);
-        let others = "other namespaces, above all ns, hold 8 addresses";
-        assert_eq!(
-            text(&found[0]["message"]).contains(others),
-            namespace == "team"
-        );
+        found.worded(&wording);
         let advice = text(&found[0]["advice"]);
         assert!(
             advice.contains("cni.projectcalico.org/ipv4pools"),
@@ -292,13 +294,7 @@ fn a_full_pool_is_a_problem_of_the_namespaces_that_name_it() {
             );
         }
         assert_eq!(cluster.run(&["room"]).2, 2);
-        let room = says(&cluster, &["room"]);
-        let sentence = format!("The next pod of namespace {namespace} gets no address");
-        assert!(room.contains(&sentence), "{room}");
-        assert!(
-            !room.contains("The next pod gets an address on each node"),
-            "{room}"
-        );
+        wording.add(&output(&cluster, &["room"]));
     }
     let followed = filled().change("Namespace", annotated("ipv4pools", r#"["small", "large"]"#));
     followed.finds(0, &[]);
@@ -307,6 +303,7 @@ fn a_full_pool_is_a_problem_of_the_namespaces_that_name_it() {
 
 #[test]
 fn a_namespace_needs_room_only_where_it_has_pods() {
+    let wording = wording!();
     let confined = Cluster::new("v3.30.0")
         .strict()
         .change("Namespace", annotated("ipv4pools", r#"["10.0.0.0/29"]"#))
@@ -318,23 +315,23 @@ fn a_namespace_needs_room_only_where_it_has_pods() {
         .core("Namespace", "unused")
         .with(annotated("ipv4pools", r#"["deleted"]"#));
     confined.finds(0, &[]);
-    let finding = "namespace-without-room Namespace/ns: names the pool small, and its next pod \
-                   gets no IPv4 address on node b";
-    confined.waiting("spread", "b").finds(2, &[finding]);
+    confined
+        .waiting("spread", "b")
+        .finds(2, &["namespace-without-room Namespace/ns"])
+        .worded(&wording);
 }
 
 #[test]
 fn the_advised_pool_is_large_enough_for_the_waiting_pods_and_is_given_once() {
+    let wording = wording!();
     let mut cluster = without(filled(), "IPPool", "large").node("b");
     for n in 0..20 {
         cluster = cluster.waiting(&format!("w{n}"), "a");
     }
     for command in ["check", "room"] {
-        let text = says(&cluster, &[command]);
-        assert!(
-            text.contains("/26 or larger") && text.contains("starts all 20 pods"),
-            "{text}"
-        );
+        let text = output(&cluster, &[command]);
+        assert!(prefix_lengths(&text).contains(&26), "{text}");
+        wording.add(&text);
         assert_eq!(text.matches("--add-pool").count(), 1, "{text}");
     }
 }
@@ -348,47 +345,34 @@ fn locked(cluster: Cluster) -> Cluster {
 
 #[test]
 fn the_last_line_of_check_names_a_lock_and_waiting_pods() {
+    let wording = wording!();
     let waits = |at| overlay().waiting("next", "a").with(created(at));
-    for (cluster, end) in [
-        (waits(NOW), None),
-        (waits(JOINED), Some("1 pod waits for an address")),
-        (locked(overlay()), Some("the datastore is locked")),
-        (
-            locked(waits(JOINED)),
-            Some("the datastore is locked, and 1 pod waits for an address"),
-        ),
+    for (cluster, refers_to_doctor) in [
+        (waits(NOW), false),
+        (waits(JOINED), true),
+        (locked(overlay()), true),
+        (locked(waits(JOINED)), true),
     ] {
         cluster.finds(0, &[]);
-        let text = says(&cluster, &["check"]);
+        let text = output(&cluster, &["check"]);
         let last = text.lines().last().expect("a line");
-        let also = last
-            .split_once("Also, ")
-            .and_then(|(_, rest)| rest.split_once(": run `ipamctl doctor"));
-        assert_eq!(also.map(|(what, _)| what), end, "{text}");
+        assert_eq!(last.contains("ipamctl doctor"), refers_to_doctor, "{text}");
+        wording.add(last);
     }
 }
 
 #[test]
 fn room_gives_no_all_clear_under_a_lock_or_for_fewer_addresses_than_pods_wait_for() {
+    let wording = wording!();
     let one_free = Cluster::new("v3.30.0").pool("p", "10.0.0.0/29").node("a");
     let one_free = one_free.used("10.0.0.0/29", "a", 7).waiting("first", "a");
-    let all_clear = "The next pod gets an address on each node.";
-    assert!(says(&one_free, &["room"]).contains(all_clear));
-    for (cluster, sentence) in [
-        (
-            one_free.clone().waiting("second", "a"),
-            "On node a, 2 pods wait, and only 1 gets an address.",
-        ),
-        (
-            locked(one_free),
-            "The datastore is locked, so no pod gets an address",
-        ),
+    // Only the first of these clusters gets the all-clear.
+    for cluster in [
+        one_free.clone(),
+        one_free.clone().waiting("second", "a"),
+        locked(one_free),
     ] {
-        let text = says(&cluster, &["room"]);
-        assert!(
-            text.contains(sentence) && !text.contains(all_clear),
-            "{text}"
-        );
+        wording.add(&output(&cluster, &["room"]));
         assert_eq!(cluster.run(&["room"]).2, 0);
     }
 }
@@ -407,19 +391,19 @@ fn adopts_before_the_restart(text: &str) {
 #[test]
 fn check_advises_adoption_before_any_restart() {
     let restored = taken_over().pod("late", "a", "10.0.0.2");
-    adopts_before_the_restart(&says(&restored, &["check"]));
+    adopts_before_the_restart(&output(&restored, &["check"]));
 }
 
 #[test]
 fn the_user_of_the_address_of_another_is_named_with_a_remedy() {
     let restored = taken_over().pod("late", "a", "10.0.0.2");
     for command in [&["explain", "10.0.0.1"][..], &["show", "--ip", "10.0.0.1"]] {
-        let text = says(&taken_over(), command);
-        assert!(text.contains("by pod ns/heir"), "{text}");
+        let text = output(&taken_over(), command);
+        assert!(text.contains("pod ns/heir"), "{text}");
         assert!(text.contains("kubectl delete pod -n ns heir"), "{text}");
         assert!(!text.contains("ipamctl adopt"), "{text}");
-        adopts_before_the_restart(&says(&restored, command));
-        assert!(!says(&overlay(), command).contains("kubectl"));
+        adopts_before_the_restart(&output(&restored, command));
+        assert!(!output(&overlay(), command).contains("kubectl"));
     }
 }
 
@@ -435,15 +419,19 @@ fn the_old_address_of_a_pod_whose_network_was_removed_is_not_unprotected() {
     // A restore may have rolled the annotation back.
     let running = in_state(json!({"running": {}}));
     for command in ["doctor", "check", "show"] {
-        let text = says(&ended, &[command]);
-        assert!(!text.is_empty() && !text.contains("adopt"), "{text}");
-        let text = says(&running, &[command]);
+        let text = output(&ended, &[command]);
+        assert!(
+            !text.is_empty() && !text.contains("ipamctl adopt"),
+            "{text}"
+        );
+        let text = output(&running, &[command]);
         assert!(text.contains("ipamctl adopt"), "{text}");
     }
 }
 
 #[test]
 fn a_second_pool_with_the_same_namespace_selector_gives_room() {
+    let wording = wording!();
     let selector = json!({"spec": {"namespaceSelector": "has(team)"}});
     let full = Cluster::new("v3.32.0")
         .change("Namespace", json!({"metadata": {"labels": {"team": "x"}}}))
@@ -454,7 +442,8 @@ fn a_second_pool_with_the_same_namespace_selector_gives_room() {
         .used("10.0.0.0/29", "a", 8);
     assert_eq!(full.run(&["room"]).2, 2);
     let followed = full.pool("q", "10.1.0.0/28").with(selector);
-    let text = says(&followed, &["room"]);
+    let text = output(&followed, &["room"]);
     assert_eq!(followed.run(&["room"]).2, 0, "{text}");
-    assert!(!text.contains("would not help"), "{text}");
+    assert!(!text.contains("ipamctl explain"), "{text}");
+    wording.add(&text);
 }

@@ -5,6 +5,7 @@ use ipam_tests::lab::cluster::Cluster;
 use serde_json::{Value, json};
 
 use crate::support::cluster::{Examined as _, text};
+use crate::support::wording::wording;
 
 /// Returns a cluster whose two blocks belong to the nodes a and b; that of b has `pods` pods.
 fn two_blocks(version: &str, pods: usize) -> Cluster {
@@ -19,11 +20,12 @@ fn own_address(ip: &str) -> Value {
 
 #[test]
 fn a_node_that_gets_no_address_is_reported() {
-    let next = "node-without-room Node/c: the next pod gets no IPv4 address: ";
+    let wording = wording!();
+    let next = "node-without-room Node/c";
     let cluster = two_blocks("v3.32.0", 1).node("c");
     cluster.finds(0, &[]);
     let strict = cluster.clone().strict();
-    strict.finds(2, &[&format!("{next}no block is left to claim")]);
+    strict.finds(2, &[next]).worded(&wording);
     for (node, found) in [("c", 1), ("a", 0)] {
         assert_eq!(strict.run(&["check", "--node", node]).0.len(), found);
     }
@@ -32,7 +34,7 @@ fn a_node_that_gets_no_address_is_reported() {
         .clone()
         .with(json!({"metadata": {"labels": {"far": ""}}}));
     let unselected = labelled.change("IPPool", selector("nodeSelector", "!has(far)"));
-    unselected.finds(2, &[&format!("{next}no configured pools")]);
+    unselected.finds(2, &[next]).worded(&wording);
     let of_a_team = selector("namespaceSelector", "has(team)");
     cluster.change("IPPool", of_a_team).finds(0, &[]);
     // The pods name the pool in an annotation.
@@ -47,7 +49,7 @@ fn an_empty_block_is_room_only_from_v3_32() {
     two_blocks("v3.32.0", 0).node("c").strict().finds(0, &[]);
     let old = two_blocks("v3.31.7", 0).node("c").strict();
     let found = old.finds(2, &["node-without-room Node/c"]);
-    assert!(text(&found[0]["message"]).contains("block 10.0.0.8/29 is empty"));
+    assert!(text(&found[0]["message"]).contains("10.0.0.8/29"));
 }
 
 #[test]
@@ -61,7 +63,6 @@ fn a_windows_node_needs_strict_affinity() {
 #[test]
 fn a_node_that_gets_no_tunnel_address_is_reported() {
     let cluster = two_blocks("v3.32.0", 1).node("c").strict();
-    let want = |kind: &str| format!("tunnel-without-room Node/c: needs an address as {kind}");
     let key = json!({"metadata": {"annotations": {"projectcalico.org/WireguardPublicKey": "k"}}});
     let mode = |field: &str| json!({"spec": {field: "CrossSubnet"}});
     for (cluster, kind) in [
@@ -69,7 +70,15 @@ fn a_node_that_gets_no_tunnel_address_is_reported() {
         (cluster.clone().change("IPPool", mode("ipipMode")), "ipip"),
         (cluster.with(key), "wireguard"),
     ] {
-        cluster.finds(2, &["node-without-room Node/c", &want(kind)]);
+        let found = cluster.finds(
+            2,
+            &["node-without-room Node/c", "tunnel-without-room Node/c"],
+        );
+        let message = text(&found[1]["message"]);
+        assert!(
+            message.contains(&format!("{kind}TunnelAddress")),
+            "{message}"
+        );
     }
 }
 
@@ -99,21 +108,28 @@ fn tunnel_addresses_of_an_abandoned_mode_are_reported() {
 
 #[test]
 fn addresses_of_nodes_in_a_pool_are_reported() {
+    let wording = wording!();
     let cluster = two_blocks("v3.32.0", 1).node("c");
-    let used = "node-address-used IP/10.0.0.8: is the address of node c, and reported by pod ns/p-";
+    let used = "node-address-used IP/10.0.0.8";
     cluster
         .clone()
         .with(own_address("10.0.0.8"))
-        .finds(2, &[used]);
+        .finds(2, &[used])
+        .worded(&wording);
     let detected =
         json!({"metadata": {"annotations": {"projectcalico.org/IPv4Address": "10.0.0.8/24"}}});
-    cluster.clone().with(detected).finds(2, &[used]);
+    cluster
+        .clone()
+        .with(detected)
+        .finds(2, &[used])
+        .worded(&wording);
     let exposed = cluster.clone().with(own_address("10.0.0.12"));
-    let pool = "pool-contains-nodes IPPool/p: can assign the address of node c (10.0.0.12)";
-    exposed.finds(2, &[pool]);
+    let pool = "pool-contains-nodes IPPool/p";
+    exposed.finds(2, &[pool]).worded(&wording);
     exposed
         .reserve("10.0.0.12/30")
-        .finds(2, &["pool-contains-nodes IPPool/p: has block 10.0.0.8/29"]);
+        .finds(2, &["pool-contains-nodes IPPool/p"])
+        .worded(&wording);
     let exempt = cluster
         .with(own_address("192.0.2.1"))
         .pool("no-nat", "192.0.2.0/24");
@@ -124,18 +140,18 @@ fn addresses_of_nodes_in_a_pool_are_reported() {
 
 #[test]
 fn a_pool_that_cannot_assign_is_reported() {
-    for (spec, why) in [
-        (
-            json!({"cidr": "10.1.0.0/30"}),
-            "10.1.0.0/30 is smaller than one of its blocks",
-        ),
-        (json!({"blockSize": 33}), "blockSize 33 is not possible"),
-        (json!({"cidr": "10.1.0/24"}), "its CIDR"),
-        (json!({"nodeSelector": "zone =="}), "its nodeSelector"),
+    let wording = wording!();
+    for spec in [
+        json!({"cidr": "10.1.0.0/30"}),
+        json!({"blockSize": 33}),
+        json!({"cidr": "10.1.0/24"}),
+        json!({"nodeSelector": "zone =="}),
     ] {
         let cluster = two_blocks("v3.32.0", 1).pool("q", "10.1.0.0/24");
         let cluster = cluster.with(json!({ "spec": spec }));
-        cluster.finds(2, &[&format!("pool-unusable IPPool/q: {why}")]);
+        cluster
+            .finds(2, &["pool-unusable IPPool/q"])
+            .worded(&wording);
         assert_eq!(cluster.run(&["check", "--pool", "q"]).0.len(), 1);
         cluster
             .with(json!({"spec": {"disabled": true}}))
@@ -177,6 +193,7 @@ fn service(cluster: Cluster, key: (&str, &str), kind: &str, ips: &[&str]) -> Clu
 
 #[test]
 fn load_balancer_addresses_are_judged_against_services() {
+    let wording = wording!();
     let with = |key, kind, ips: &[&str]| service(load_balancer(), key, kind, ips);
     let (web, other) = (("shop", "web"), ("shop", "other"));
     for used in [
@@ -191,17 +208,14 @@ fn load_balancer_addresses_are_judged_against_services() {
         assert_eq!(said, ["in-use", "service-exists", "service:shop/web"]);
     }
     let unknown = "unknown IP/10.9.0.0";
-    for (unused, why) in [
-        (with(other, "ClusterIP", &[]), "does not exist"),
-        (with(web, "ClusterIP", &[]), "is no longer of the type"),
-        (
-            with(web, "LoadBalancer", &["10.9.0.5"]),
-            "reports another address",
-        ),
+    for unused in [
+        with(other, "ClusterIP", &[]),
+        with(web, "ClusterIP", &[]),
+        with(web, "LoadBalancer", &["10.9.0.5"]),
     ] {
-        let finding =
-            format!("service-gone IP/10.9.0.0: allocated to Service shop/web, which {why}");
-        unused.finds(2, &[unknown, &finding]);
+        unused
+            .finds(2, &[unknown, "service-gone IP/10.9.0.0"])
+            .worded(&wording);
     }
     // A dump without the Services of the namespace proves nothing.
     load_balancer().finds(0, &[unknown]);

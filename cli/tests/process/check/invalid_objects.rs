@@ -1,11 +1,13 @@
-//! Dumps with a certain problem, and what `check` says about it.
+//! Dumps with a certain problem, and what `check` output about it.
 
 use ipam_tests::lab::cluster::Cluster;
 use ipam_tests::lab::objects::{calico, node, pod};
 use serde_json::{Value, json};
 
 use crate::support::cluster::Examined as _;
+use crate::support::printed::Printed;
 use crate::support::shell::{NOW, dump, name, run};
+use crate::support::wording::wording;
 
 fn block(allocations: Value, unallocated: Value, attributes: Value) -> Value {
     let spec = json!({
@@ -161,6 +163,7 @@ fn users_of_addresses_are_compared_with_the_allocations() {
 
 #[test]
 fn only_the_twenty_largest_nodes_are_shown() {
+    let wording = wording!();
     let items: Vec<Value> = (0..25)
         .map(|i| {
             let cidr = format!("10.0.{i}.0/30");
@@ -179,10 +182,7 @@ fn only_the_twenty_largest_nodes_are_shown() {
         .filter(|line| line.starts_with("node-"))
         .count();
     assert_eq!(nodes, 20, "{text}");
-    assert!(
-        text.ends_with("Total: 26, 20 shown. Allocated addresses: maximum 1, median 1.\n"),
-        "{text}"
-    );
+    wording.add(text.lines().last().expect("a line"));
 }
 
 #[test]
@@ -212,6 +212,7 @@ fn wide_output_shows_all_attributes() {
 
 #[test]
 fn a_pod_whose_sandbox_keeps_failing_is_named() {
+    let wording = wording!();
     let id = |attempt: u8| format!("{attempt:064}");
     let entry = |attempt: u8| {
         let timestamp = format!("2026-11-29 10:0{attempt}:00 +0000 UTC");
@@ -236,26 +237,21 @@ fn a_pod_whose_sandbox_keeps_failing_is_named() {
             "metadata": {"namespace": "ns", "name": "web", "annotations": annotations},
             "spec": {"nodeName": "n"}, "status": {"phase": "Pending"}}),
     ]);
-    let says = |command: &[&str]| {
+    let output = |command: &[&str]| {
         let (text, _, code) = run(&[command, &["--from", name(&file), "--now", NOW]].concat());
-        (text.split_whitespace().collect::<Vec<_>>().join(" "), code)
+        (text, code)
     };
     assert_eq!(
-        says(&["check", "--node", "n", "-o", "name"]),
-        ("ip/10.0.0.0 ip/10.0.0.1 pod/ns/web".into(), Some(2))
+        output(&["check", "--node", "n", "-o", "name"]),
+        ("ip/10.0.0.0\nip/10.0.0.1\npod/ns/web\n".into(), Some(2))
     );
-    let reason = "its sandbox fails repeatedly, and 3 attempts still hold their addresses";
-    let (stuck, code) = says(&["stuck"]);
-    assert!(
-        stuck.starts_with(&format!("ns/web on node n Reason: {reason}")),
-        "{stuck}"
-    );
+    let (stuck, code) = output(&["stuck"]);
     assert_eq!(code, Some(2));
-    let (explained, _) = says(&["explain", "pod/ns/web"]);
-    assert!(
-        explained.contains(reason) && explained.contains("pod-sandbox-replaced"),
-        "{explained}"
-    );
+    Printed(stuck).mentions(&["ns/web"]).worded(&wording);
+    let (explained, _) = output(&["explain", "pod/ns/web"]);
+    Printed(explained)
+        .mentions(&["pod-sandbox-replaced"])
+        .worded(&wording);
 }
 
 #[test]

@@ -8,6 +8,7 @@ use crate::support::diagnosed::Diagnosed;
 use crate::support::fixtures::roomy;
 use crate::support::shell::NOW;
 use crate::support::simulated::{Simulated, created};
+use crate::support::wording::wording;
 
 /// An address that a pod of [`roomy`] owns and uses.
 const OWNED: &str = "10.0.0.0";
@@ -64,13 +65,15 @@ fn launcher(cluster: Cluster, name: &str, vm: &str) -> Cluster {
 
 #[test]
 fn two_pods_share_the_address_of_a_vm_only_if_both_run_it() {
+    let wording = wording!();
     let running = launcher(with_vm(), "virt-launcher-db-x7k2p", "db");
     is_in_order(&launcher(running.clone(), "virt-launcher-db-m4n5b", "db"));
 
     let doubled = launcher(running, "virt-launcher-db-2-m4n5b", "db-2");
     doctor(&doubled)
         .needs(&["shared-address"])
-        .says("do not delete ns/virt-launcher-db-2-m4n5b, where");
+        .mentions(&["#virtual-machines"])
+        .worded(&wording);
     assert_eq!(adoptions(&doubled), ["10.0.0.8 reported-twice"]);
 }
 
@@ -135,14 +138,17 @@ fn the_annotations_of_a_pod_with_a_sandbox_count() {
 
 #[test]
 fn copied_annotations_hide_no_other_user() {
+    let wording = wording!();
     let doubled = copy(roomy().pod("stranger", "a", OWNED), OWNED, "False");
     assert_eq!(
         doctor(&doubled).needs(&["shared-address"]).commands(),
         ["kubectl delete pod -n ns stranger"]
     );
     let of_vm = copy(with_vm().pod("web", "a", OF_VM), OF_VM, "False");
-    let finding = "used-by-other IP/10.0.0.8: reported by pod ns/web, allocated to VM ns/db";
-    of_vm.complete().finds(2, &[finding]);
+    of_vm
+        .complete()
+        .finds(2, &["used-by-other IP/10.0.0.8"])
+        .worded(&wording);
 
     let lost = copy(roomy().pod("lost", "a", FREE), FREE, "False");
     assert_eq!(adoptions(&lost), ["10.0.0.40 would-adopt"]);
@@ -203,7 +209,7 @@ fn a_pool_with_blocks_of_another_size_is_disabled_once_there_is_other_room() {
     let cluster = roomy().change("IPPool", json!({"spec": {"blockSize": 26}}));
     let cluster = cluster.node("b");
     let found = doctor(&cluster);
-    found.says("block 10.0.0.0/29 a second time");
+    found.mentions(&["10.0.0.0/29"]);
     let [add, disable, drain] = found.needs(&["block-size-mismatch"]).commands()[..] else {
         panic!("{:#}", found.item);
     };

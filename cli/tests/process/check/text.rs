@@ -5,6 +5,7 @@ use serde_json::json;
 
 use crate::support::diagnosed::Diagnosed;
 use crate::support::shell::{GROUPS, NOW, dump, ipamctl, name, result};
+use crate::support::wording::wording;
 
 /// Returns standard output and standard error of a check, on a terminal if that has `columns`.
 fn check(file: &str, args: &[&str], columns: Option<&str>) -> (String, String) {
@@ -39,6 +40,7 @@ fn leaky(blocks: usize) -> Cluster {
 
 #[test]
 fn a_terminal_gets_the_verdict_first_and_few_rows_and_a_pipe_gets_all() {
+    let wording = wording!();
     let file = dump(&leaky(3).0);
     let rows = |args: &[&str], columns| {
         let (text, _) = check(name(&file), args, columns);
@@ -49,11 +51,7 @@ fn a_terminal_gets_the_verdict_first_and_few_rows_and_a_pipe_gets_all() {
     assert_eq!(rows(&[], None), 24);
     assert_eq!(rows(&["--limit", "2"], None), 2);
     let (text, notes) = check(name(&file), &[], Some("80"));
-    assert!(
-        text.starts_with("Found 24 problems: 24 leaked addresses.\n"),
-        "{text}"
-    );
-    assert!(text.contains("... and 14 more"), "{text}");
+    wording.add(&text);
     assert!(!notes.contains("VirtualMachine"), "{notes}");
 }
 
@@ -70,13 +68,14 @@ fn the_example_shows_its_nodes_and_each_remedy_once_in_80_columns() {
 
 #[test]
 fn a_release_that_also_makes_room_is_printed_once() {
+    let wording = wording!();
     let mut full = leaky(1).change("IPPool", json!({"spec": {"cidr": "10.0.1.0/29"}}));
     full = full
         .pool("other", "10.0.0.0/29")
         .with(json!({"spec": {"nodeSelector": "!all()"}}));
     let file = dump(&full.0);
     let (text, _) = check(name(&file), &[], None);
-    assert!(text.contains("As above, release them"), "{text}");
+    wording.add(&text);
     assert_eq!(text.matches("ipamctl release").count(), 1, "{text}");
 }
 
@@ -93,15 +92,20 @@ fn the_totals_count_all_verdicts_and_the_remedy_keeps_to_the_filters() {
 
 #[test]
 fn the_remedy_for_leaks_counts_in_the_mode_and_the_circuit_breaker() {
-    for (mode, blocks, outlook, is_for_the_user) in [
-        ("audit", 1, "audit mode", true),
-        ("enforce", 1, "the operator is set to release", false),
-        ("enforce", 15, "circuit breaker", true),
+    let wording = wording!();
+    for (mode, blocks, is_for_the_user) in [
+        ("audit", 1, true),
+        ("enforce", 1, false),
+        ("enforce", 15, true),
     ] {
         let config = config(&format!("mode: {mode}"));
         let file = dump(&leaky(blocks).0);
-        let (text, _) = check(name(&file), &["--config", name(&config)], None);
-        assert!(text.contains(outlook), "{text}");
+        let (text, _) = check(
+            name(&file),
+            &["--limit", "1", "--config", name(&config)],
+            None,
+        );
+        wording.add(&text);
         assert_eq!(text.contains("ipamctl release"), is_for_the_user, "{text}");
     }
 }
@@ -159,13 +163,12 @@ fn a_repair_is_left_only_to_an_operator_that_makes_it() {
 
 #[test]
 fn the_names_of_leaks_come_with_a_note_if_a_block_cannot_be_decoded() {
+    let wording = wording!();
     let notes = |cluster: Cluster| {
         let file = dump(&cluster.0);
         check(name(&file), &["--only", "leaked", "-o", "name"], None).1
     };
     let broken = json!({"cidr": "10.0.9.0/29", "allocations": "none"});
-    let said = notes(leaky(1).calico("IPAMBlock", "10-0-9-0-29", broken));
-    assert!(said.contains("the list may be incomplete"), "{said}");
-    assert!(said.contains("1 object that cannot be decoded"), "{said}");
-    assert!(!notes(leaky(1)).contains("cannot be decoded"));
+    wording.add(&notes(leaky(1).calico("IPAMBlock", "10-0-9-0-29", broken)));
+    wording.add(&notes(leaky(1)));
 }

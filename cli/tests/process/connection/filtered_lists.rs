@@ -11,8 +11,10 @@ use serde_json::{Value, json};
 use tokio::task::{JoinSet, spawn_blocking};
 
 use crate::support::lab::{Lab, lab};
+use crate::support::printed::Printed;
 use crate::support::proxy::{Server, serve};
-use crate::support::shell::{assert_says, folder, name, run};
+use crate::support::shell::{folder, name, run};
+use crate::support::wording::wording;
 
 /// Namespace `ns` has the leak 10.0.0.7, and `sys` has more running pods than are read by name.
 fn cluster() -> Cluster {
@@ -75,6 +77,7 @@ fn unused_in(report: &str) -> Vec<String> {
 #[tokio::test]
 #[ignore = "needs tests/tools"]
 async fn a_pod_that_may_not_be_read_is_not_gone() {
+    let wording = wording!();
     let lab = lab(cluster()).await;
     let (_folder, path) = folder();
     let [report, dump] =
@@ -82,30 +85,19 @@ async fn a_pod_that_may_not_be_read_is_not_gone() {
     behind_proxy(&lab, "nothing", format!("check --report {report}")).await;
     assert!(unused_in(&report).contains(&"10.0.0.7".into()));
     let only_sys = "/namespaces/sys/pods/";
-    for (refused, said) in [
-        (
-            only_sys,
-            [
-                "missing pods are unknown: sys",
-                "40 addresses with an uncertain owner",
-            ],
-        ),
-        ("/pods/", ["only if no proxy filters lists", "41 pod-gone"]),
-    ] {
-        assert_says(
-            &behind_proxy(&lab, refused, format!("check --report {report}")).await,
-            &said,
-        );
+    for refused in [only_sys, "/pods/"] {
+        let checked =
+            behind_proxy(&lab, refused, format!("check --limit 1 --report {report}")).await;
+        wording.add(&checked);
         assert!(unused_in(&report).is_empty());
-        assert_says(
-            &behind_proxy(&lab, refused, format!("collect {dump}")).await,
-            &said[..1],
-        );
+        wording.add(&behind_proxy(&lab, refused, format!("collect {dump}")).await);
         run(&["check", "--from", &dump, "--report", &report]);
         assert!(unused_in(&report).is_empty());
     }
     let planned = behind_proxy(&lab, only_sys, "release --all-leaked --dry-run".into()).await;
-    assert_says(&planned, &["10.0.0.7", "!10.0.1.0"]);
+    Printed(planned)
+        .mentions(&["10.0.0.7"])
+        .omits(&["10.0.1.0"]);
 }
 
 #[tokio::test]

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use crate::support::lab::Lab;
 use crate::support::schema::assert_described;
 use crate::support::shell::{folder, run, session, words};
+use crate::support::wording::wording;
 
 /// Returns a kubeconfig with the contexts `one` and `two` for the server of another one, and
 /// `closed` for a port on which nothing listens.
@@ -35,6 +36,7 @@ fn with_contexts(kubeconfig: &str) -> String {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs tests/tools"]
 async fn each_context_is_a_row_even_if_it_is_unreachable() {
+    let wording = wording!();
     let lab = Lab::new(ApiGroup::V1).await;
     let (_folder, path) = folder();
     let file = path.join("my config").display().to_string();
@@ -77,10 +79,7 @@ async fn each_context_is_a_row_even_if_it_is_unreachable() {
         let want =
             format!("ipamctl release --all-leaked --kubeconfig='{file}' --context={context}");
         assert_eq!(leaks["steps"][0]["command"], want);
-        assert!(
-            leaks.to_string().contains("no operator is installed"),
-            "{leaks}"
-        );
+        wording.add(leaks["cause"].as_str().expect("text"));
     }
     assert_eq!(doctor(&[]).2, Some(1), "a single cluster must be readable");
 }

@@ -9,27 +9,42 @@ use ipam_tests::control_plane::{create, create_namespace, get, remove, tool};
 use serde_json::{Value, json};
 
 use crate::support::cluster;
+use crate::support::diagnosed::{Diagnosed, printed_problem};
 use crate::support::fixtures::full;
 use crate::support::kubelet;
 use crate::support::lab::{Lab, lab};
-use crate::support::shell::{ipamctl, result, words};
+use crate::support::printed::Printed;
+use crate::support::shell::{ipamctl, result};
+use crate::support::wording::wording;
 
 const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/ops/leases";
 const DEPLOYMENT: &str = "/apis/apps/v1/namespaces/ops/deployments/ipam-operator";
 const LEADER: &str = "/api/v1/namespaces/ops/pods/leader";
 
-/// Asserts the status of the operator's line, and texts of the whole diagnosis.
+/// Asserts the status of the operator's line, and the kinds of the operator's problems. Returns the
+/// message of that line, these problems, and the causes of the leaks.
 #[track_caller]
-fn assert_diagnosis(lab: &Lab, status: &str, parts: &[&str]) {
+fn operator_is(lab: &Lab, status: &str, kinds: &[&str]) -> Printed {
     let args = ["doctor", "-o", "json", "--kubeconfig", &lab.kubeconfig];
-    let (text, errors, _) = result(&ipamctl(&args).output().expect("runs"));
+    let (text, errors, code) = result(&ipamctl(&args).output().expect("runs"));
     let list: Value = serde_json::from_str(&text).unwrap_or_else(|_| panic!("{errors}"));
-    let mut areas = list["items"][0]["areas"].as_array().into_iter().flatten();
-    let line = areas.find(|line| line["area"] == "operator");
-    assert_eq!(line.expect("a line")["status"], status, "{text}");
-    for part in parts {
-        assert!(text.contains(part), "no {part}: {text}");
+    let found = Diagnosed {
+        item: list["items"][0].clone(),
+        status: code.expect("not killed"),
+    };
+    assert_eq!(found.area("operator"), status, "{text}");
+    let mut lines = vec![format!("operator: {}", found.figures("operator"))];
+    let mut own_kinds = Vec::new();
+    for problem in found.problems() {
+        if problem["area"] == "operator" {
+            own_kinds.push(cluster::text(&problem["kind"]));
+            lines.push(printed_problem(problem).0);
+        } else if problem["kind"] == "leaks" {
+            lines.push(format!("leaks: {}", cluster::text(&problem["cause"])));
+        }
     }
+    assert_eq!(own_kinds, kinds, "{text}");
+    Printed(lines.join("\n"))
 }
 
 fn install(lab: &Lab, values: &str) {
@@ -106,49 +121,45 @@ async fn use_kubelet(lab: &Lab, port: u16) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "needs tests/tools"]
 async fn each_stage_of_an_installation_is_recognised() {
+    let wording = wording!();
     let lab = Lab::new(ApiGroup::V1).await;
     let client = lab.plane.client().await;
     create_namespace(&client, "ops").await;
-    assert_diagnosis(&lab, "ok", &["no operator is installed"]);
+    operator_is(&lab, "ok", &[]).worded(&wording);
 
     elect(&lab).await;
-    assert_diagnosis(&lab, "not-checked", &["Lease ops/ipam-operator"]);
+    operator_is(&lab, "not-checked", &[]).mentions(&["ops/ipam-operator"]);
     remove(&client, &format!("{LEASES}/ipam-operator")).await;
 
     install(&lab, "config.mode=audit");
-    assert_diagnosis(&lab, "problem", &["none of its pods runs"]);
+    operator_is(&lab, "problem", &["operator-stopped"]).worded(&wording);
     start_pod(&lab).await;
-    assert_diagnosis(&lab, "problem", &["no replica is the leader"]);
+    operator_is(&lab, "problem", &["operator-stopped"]).worded(&wording);
     elect(&lab).await;
-    let unread = "its conditions cannot be read";
-    assert_diagnosis(&lab, "not-checked", &["is in audit mode", unread]);
+    operator_is(&lab, "not-checked", &[]).worded(&wording);
 
     let enforce = "config.mode=enforce,config.gc.leakGracePeriod=15m";
     install(&lab, enforce);
-    assert_diagnosis(&lab, "not-checked", &["it is unknown whether it does"]);
+    operator_is(&lab, "not-checked", &[]).worded(&wording);
     let tight = "config.brake.minAddresses=1,config.brake.maxShare=1%";
     install(&lab, &format!("{enforce},{tight}"));
-    assert_diagnosis(&lab, "not-checked", &["circuit breaker holds back"]);
+    operator_is(&lab, "not-checked", &[]).worded(&wording);
 
     serve_status(&lab).await;
-    assert_diagnosis(&lab, "problem", &["may not update ipamblocks"]);
+    operator_is(&lab, "problem", &["operator-stopped"]).mentions(&["may not update ipamblocks"]);
 
     install(&lab, enforce);
     serve_leaks(&lab, Some("2026-01-01T11:59:00Z")).await;
-    assert_diagnosis(&lab, "ok", &["the operator releases leaks"]);
+    operator_is(&lab, "ok", &[]).worded(&wording);
     serve_leaks(&lab, Some("2026-01-01T11:20:00Z")).await;
-    let failing = [
-        "operator-releases-fail",
-        "due for 40 min",
-        "logs -n ops leader",
-    ];
-    assert_diagnosis(&lab, "problem", &failing);
+    operator_is(&lab, "problem", &["operator-releases-fail"])
+        .suggests(&["logs -n ops leader"])
+        .worded(&wording);
     serve_leaks(&lab, None).await;
-    let unchecked = ["its releases cannot be checked", "unknown whether it does"];
-    assert_diagnosis(&lab, "not-checked", &unchecked);
+    operator_is(&lab, "not-checked", &[]).worded(&wording);
 
     install(&lab, "replicaCount=0");
-    assert_diagnosis(&lab, "problem", &["scaled to 0"]);
+    operator_is(&lab, "problem", &["operator-stopped"]).worded(&wording);
 }
 
 /// Returns the problems of a diagnosis by their kinds.
@@ -190,39 +201,27 @@ async fn with_leader() -> Lab {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "needs tests/tools"]
 async fn a_leader_that_renews_its_lease_does_not_count_as_stopped() {
+    let wording = wording!();
     let lab = with_leader().await;
-    let release_of_a_leak = || words(&lab.session(&["explain 10.48.7.10"]));
+    let explain_a_leak = || lab.session(&["explain 10.48.7.10"]);
     // This is all that Kubernetes changes in the pods of a node that has fallen silent.
     let unready = json!({"status": {"conditions": [{"type": "Ready", "status": "False"}]}});
     lab.patch(&format!("{LEADER}/status"), unready).await;
-    assert_diagnosis(&lab, "problem", &["leader still leads, although its node"]);
-    let screen = words(&lab.session(&["doctor"]));
-    let (_, row) = screen.split_once("Operator PROBLEM").expect("a row");
-    let (row, _) = row.split_once(" Problem 1: ").expect("a problem");
-    assert_eq!(row.matches("although").count(), 1, "{row}");
-    let text = release_of_a_leak();
-    assert!(
-        text.contains("Released: only if the operator works"),
-        "{text}"
-    );
+    operator_is(&lab, "problem", &["operator-adrift"]).worded(&wording);
+    wording.add(&explain_a_leak());
 
     lab.patch(DEPLOYMENT, json!({"spec": {"replicas": 0}}))
         .await;
-    assert_diagnosis(&lab, "problem", &["still leads, although its Deployment"]);
-    let text = release_of_a_leak();
-    assert!(
-        text.contains("Released: only if the operator works"),
-        "{text}"
-    );
+    operator_is(&lab, "problem", &["operator-adrift"]).worded(&wording);
+    wording.add(&explain_a_leak());
 
     // The tests of the operator show that it then gives up the Lease.
     follow(&lab, &problems(&lab)["operator-adrift"]);
     assert!(read(&lab, LEADER).await["metadata"]["deletionTimestamp"].is_string());
     let vacant = json!({"spec": {"holderIdentity": null}});
     lab.patch(&format!("{LEASES}/ipam-operator"), vacant).await;
-    assert_diagnosis(&lab, "problem", &["is stopped: its Deployment is scaled"]);
-    let text = release_of_a_leak();
-    assert!(text.contains("releases nothing"), "{text}");
+    operator_is(&lab, "problem", &["operator-stopped"]).worded(&wording);
+    wording.add(&explain_a_leak());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
@@ -234,7 +233,7 @@ async fn a_setting_that_waits_is_named_with_the_restart() {
     let status = json!({"mode": "enforce", "leader": true, "conditions": [waits]});
     let port = kubelet::start("ops/leader", "/status", status.to_string()).await;
     use_kubelet(&lab, port).await;
-    assert_diagnosis(&lab, "problem", &["log.tenancies"]);
+    operator_is(&lab, "problem", &["operator-needs-restart"]).mentions(&["log.tenancies"]);
 
     let template = async || read(&lab, DEPLOYMENT).await["spec"]["template"].take();
     let before = template().await;
@@ -245,6 +244,7 @@ async fn a_setting_that_waits_is_named_with_the_restart() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "needs tests/tools"]
 async fn the_waiting_pods_of_the_operator_are_a_part_of_the_shortage() {
+    let wording = wording!();
     let lab = lab(full(5)).await;
     let client = lab.plane.client().await;
     create_namespace(&client, "ops").await;
@@ -253,16 +253,14 @@ async fn the_waiting_pods_of_the_operator_are_a_part_of_the_shortage() {
 
     let found = problems(&lab);
     assert_eq!(Vec::from_iter(found.keys()), ["pool-full"]);
-    assert_diagnosis(&lab, "problem", &["ops/leader"]);
-    let screen = words(&lab.session(&["doctor"]));
-    for part in ["1 problem needs you", "hostNetwork=true", "--all-leaked"] {
-        assert!(screen.contains(part), "no {part}: {screen}");
-    }
-    let status = words(&lab.session(&["status"]));
-    for part in ["No pod of the operator runs", "ipamctl doctor"] {
-        assert!(status.contains(part), "no {part}: {status}");
-    }
-    assert!(!status.contains("refused"), "{status}");
+    assert_eq!(found["pool-full"]["examples"], json!(["ops/leader"]));
+    operator_is(&lab, "problem", &[]);
+    Printed(lab.session(&["doctor"]))
+        .mentions(&["hostNetwork=true"])
+        .suggests(&["--all-leaked"]);
+    Printed(lab.session(&["status"]))
+        .suggests(&["ipamctl doctor"])
+        .worded(&wording);
 
     // With the way out, the pod needs no address, and there is another reason if it does not run.
     remove(&client, &format!("{LEADER}?gracePeriodSeconds=0")).await;

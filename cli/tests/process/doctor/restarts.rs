@@ -3,10 +3,11 @@
 use ipam_tests::lab::cluster::Cluster;
 use serde_json::json;
 
-use crate::support::cluster::{on_dump, says};
+use crate::support::cluster::{on_dump, printed};
 use crate::support::diagnosed::Diagnosed;
-use crate::support::shell::assert_says;
+use crate::support::printed::Printed;
 use crate::support::simulated::created;
+use crate::support::wording::wording;
 
 /// Three pods have addresses of a deleted pool.
 fn replaced(pool: &str) -> Cluster {
@@ -31,35 +32,25 @@ fn of_database(mut cluster: Cluster) -> Cluster {
 
 #[test]
 fn a_workload_is_rolled_out_and_other_pods_go_one_at_a_time() {
+    let wording = wording!();
     let cluster = replaced("10.1.0.0/24");
     for command in ["doctor", "check"] {
-        says(
-            &cluster,
-            command,
-            &[
-                "delete pod -n ns p-10.0.0.0 Once its successor is ready",
-                "2 more pods",
-            ],
-        );
-        says(
-            &of_database(cluster.clone()),
-            command,
-            &[
-                "rollout restart statefulset/db",
-                "Recreate stops all",
-                "!delete pod",
-            ],
-        );
+        printed(&cluster, command)
+            .suggests(&["kubectl delete pod -n ns p-10.0.0.0", "ipamctl doctor"])
+            .never_suggests(&["delete pod -n ns p-10.0.0.1", "delete pod -n ns p-10.0.0.2"])
+            .worded(&wording);
+        printed(&of_database(cluster.clone()), command)
+            .suggests(&["rollout restart statefulset/db"])
+            .never_suggests(&["kubectl delete pod"])
+            .mentions(&["RollingUpdate"]);
     }
     let tight = of_database(cluster)
         .reserve("10.1.0.0/24")
         .spec(json!({"reservedCIDRs": ["10.1.0.0/30", "10.1.0.4/31"]}));
     let tight = tight.change("IPPool", json!({"spec": {"cidr": "10.1.0.0/29"}}));
-    says(
-        &tight,
-        "doctor",
-        &["delete pod -n ns p-10.0.0.0 Once", "!rollout"],
-    );
+    printed(&tight, "doctor")
+        .suggests(&["kubectl delete pod -n ns p-10.0.0.0", "ipamctl doctor"])
+        .never_suggests(&["delete pod -n ns p-10.0.0.1", "rollout restart"]);
 }
 
 #[test]
@@ -67,46 +58,40 @@ fn a_rollout_does_not_end_the_owner_of_a_shared_address() {
     let shared = replaced("10.0.0.0/24")
         .pod("x", "a", "10.0.0.1")
         .pod("y", "a", "10.0.0.2");
-    says(
-        &of_database(shared),
-        "doctor",
-        &["delete pod -n ns x Once", "!rollout"],
-    );
+    printed(&of_database(shared), "doctor")
+        .suggests(&["kubectl delete pod -n ns x", "ipamctl doctor"])
+        .never_suggests(&["delete pod -n ns y", "rollout restart"]);
 }
 
 #[test]
 fn a_drain_tries_the_replicas_outside_its_pool_too() {
+    let wording = wording!();
     let cluster = replaced("10.1.0.0/24")
         .spec(json!({"nodeSelector": "!has(apart)"}))
         .pool("old", "10.0.0.0/24")
         .disabled();
     let drain = "drain old --skip-templates";
-    says(
-        &of_database(cluster.clone()),
-        drain,
-        &["rollout restart statefulset/db"],
-    );
+    printed(&of_database(cluster.clone()), drain).suggests(&["rollout restart statefulset/db"]);
     let shared = of_database(cluster.clone().used("10.1.0.0/29", "a", 1)).pod("x", "a", "10.1.0.0");
-    says(
-        &shared,
-        drain,
-        &["p-10.1.0.0 would free", "!rollout restart"],
-    );
+    printed(&shared, drain)
+        .never_suggests(&["rollout restart"])
+        .mentions(&["p-10.1.0.0"])
+        .worded(&wording);
     let apart = cluster
         .node("b")
         .labelled("apart", "yes")
         .pool("other", "10.2.0.0/24")
         .disabled()
         .used("10.2.0.0/29", "b", 1);
-    says(
-        &of_database(apart),
-        drain,
-        &["p-10.2.0.0 would get no address", "!rollout restart"],
-    );
+    printed(&of_database(apart), drain)
+        .never_suggests(&["rollout restart"])
+        .mentions(&["p-10.2.0.0"])
+        .worded(&wording);
 }
 
 #[test]
 fn no_pod_is_ended_while_new_ones_fail() {
+    let wording = wording!();
     let event = json!({"metadata": {"namespace": "ns"}, "reason": "FailedCreatePodSandBox",
         "involvedObject": {"kind": "Pod", "namespace": "ns", "name": "w"},
         "message": "error parsing pool old"});
@@ -116,45 +101,44 @@ fn no_pod_is_ended_while_new_ones_fail() {
         cluster.core("Event", "e").with(event),
     ] {
         for command in ["doctor", "check"] {
-            says(
-                &cluster,
-                command,
-                &["why new pods wait", "!delete pod", "!rollout"],
-            );
+            printed(&cluster, command)
+                .suggests(&["ipamctl stuck"])
+                .never_suggests(&["kubectl delete pod", "rollout restart"])
+                .worded(&wording);
         }
     }
 }
 
 #[test]
 fn a_pod_without_a_controller_needs_its_manifest() {
+    let wording = wording!();
     let cluster = of_database(replaced("10.0.0.0/24")).pod("x", "a", "10.0.0.1");
-    says(
-        &cluster,
-        "doctor",
-        &["you have its manifest", "!Restart ns/x"],
-    );
+    printed(&cluster, "doctor")
+        .suggests(&["kubectl delete pod -n ns x"])
+        .worded(&wording);
 }
 
 #[test]
 fn the_room_or_the_unlock_comes_first() {
+    let wording = wording!();
     let unselected = replaced("10.1.0.0/24").spec(json!({"nodeSelector": "!all()"}));
-    says(
-        &unselected,
-        "doctor",
-        &["Create the pool again", "!delete pod", "!label"],
-    );
+    printed(&unselected, "doctor")
+        .suggests(&["--add-pool"])
+        .never_suggests(&["kubectl delete pod"])
+        .worded(&wording);
     let disabled = unselected.pool("old", "10.0.0.0/24").disabled();
-    says(&disabled, "doctor", &["Enable pool old", "!label"]);
+    printed(&disabled, "doctor")
+        .suggests(&["ippools.crd.projectcalico.org/old"])
+        .worded(&wording);
     let locked = replaced("10.0.0.0/24").pod("x", "a", "10.0.0.1").change(
         "ClusterInformation",
         json!({"spec": {"datastoreReady": false}}),
     );
     for command in ["doctor", "check", "explain 10.0.0.1"] {
-        says(
-            &locked,
-            command,
-            &["ipamctl unlock", "under the lock", "!delete pod"],
-        );
+        printed(&locked, command)
+            .suggests(&["ipamctl unlock"])
+            .never_suggests(&["kubectl delete pod"])
+            .worded(&wording);
     }
 }
 
@@ -166,7 +150,7 @@ fn an_address_that_the_unlock_may_free_is_reserved_before_it() {
         .0
         .retain(|object| object["metadata"]["name"] != "p-10.0.0.1");
     for open in [shared, taken.clone(), taken.waiting("p-10.0.0.1", "a")] {
-        says(&open, "doctor", &["!IPReservation"]);
+        printed(&open, "doctor").never_suggests(&["IPReservation"]);
         let locked = open.change(
             "ClusterInformation",
             json!({"spec": {"datastoreReady": false}}),
@@ -200,25 +184,16 @@ fn the_unlock_for_a_waiting_pod_follows_the_protection_of_addresses() {
     }
     let few = locked.pod("x", "a", "10.0.0.1").pod("y", "a", "10.0.0.5");
     for command in ["stuck", "explain ns/w"] {
-        says(
-            &few,
-            command,
-            &[
-                "ipamctl adopt",
-                "an IPReservation for 10.0.0.1/32",
-                "ipamctl unlock",
-            ],
-        );
-        says(
-            &many,
-            command,
-            &["you unlock, adopt or reserve", "#after-a-restore-of-etcd"],
-        );
+        printed(&few, command).suggests(&["ipamctl adopt", "10.0.0.1/32", "ipamctl unlock"]);
+        printed(&many, command)
+            .suggests(&["ipamctl unlock"])
+            .mentions(&["#after-a-restore-of-etcd"]);
     }
 }
 
 #[test]
 fn pods_with_swapped_addresses_are_restarted_once_these_are_reserved() {
+    let wording = wording!();
     let mut cluster = replaced("10.0.0.0/24");
     for (owned, used) in [("10.0.0.0", "10.0.0.1"), ("10.0.0.1", "10.0.0.0")] {
         let name = format!("p-{owned}");
@@ -230,16 +205,13 @@ fn pods_with_swapped_addresses_are_restarted_once_these_are_reserved() {
             .pod(&name, "a", used)
             .with(json!({"metadata": {"annotations": restored}}));
     }
-    says(
-        &cluster,
-        "doctor",
-        &["would free another address", "!delete pod"],
-    );
-    says(
-        &cluster.reserve("10.0.0.0/31"),
-        "doctor",
-        &["delete pod -n ns p-10.0.0.0 Once"],
-    );
+    printed(&cluster, "doctor")
+        .never_suggests(&["kubectl delete pod"])
+        .mentions(&["#restarting-pods"])
+        .worded(&wording);
+    printed(&cluster.reserve("10.0.0.0/31"), "doctor")
+        .suggests(&["kubectl delete pod -n ns p-10.0.0.0", "ipamctl doctor"])
+        .never_suggests(&["delete pod -n ns p-10.0.0.1"]);
 }
 
 #[test]
@@ -251,16 +223,13 @@ fn calico_node_is_found_after_a_migration_from_canal() {
         )
         .node("b")
         .annotated("projectcalico.org/IPv4VXLANTunnelAddr", "10.0.0.1");
-    says(
-        &cluster,
-        "doctor",
-        &["(calico-node,canal,", "spec.nodeName=b"],
-    );
+    printed(&cluster, "doctor")
+        .suggests(&["spec.nodeName=b"])
+        .mentions(&["(calico-node,canal,"]);
 }
 
 /// Runs a command on a cluster in which the pod of a virtual machine waits, which has 10.0.0.0.
-#[track_caller]
-fn with_machine(is_disabled: bool, command: &str, parts: &[&str]) {
+fn with_machine(is_disabled: bool, command: &str) -> Printed {
     let handle = "k8s-pod-network.vmi.ns.db";
     let owner = json!({"namespace": "ns", "vmi-name": "db", "vm-name": "db", "node": "a"});
     let mut cluster = Cluster::new("v3.32.1")
@@ -284,25 +253,25 @@ fn with_machine(is_disabled: bool, command: &str, parts: &[&str]) {
             .retain(|object| object["status"]["phase"] != "Pending");
     }
     let (out, notes) = on_dump(&cluster, &Vec::from_iter(command.split(' ')));
-    assert_says(&(out + &notes), parts);
+    Printed(out + &notes)
 }
 
 #[test]
 fn a_virtual_machine_needs_its_pool_but_no_further_address() {
-    let warning = "can neither restart nor migrate: ns/db";
-    with_machine(
-        false,
-        "drain old --to new",
-        &[warning, "!Restart these virtual"],
-    );
-    with_machine(false, "simulate --disable-pool old", &[warning]);
-    with_machine(false, "stuck", &["gets the address of its virtual machine"]);
-    with_machine(
-        true,
-        "stuck",
-        &[
-            "10.0.0.0, which is in the disabled pool old",
-            "Enable pool old",
-        ],
-    );
+    let wording = wording!();
+    let warning = ["ns/db", "#virtual-machines"];
+    with_machine(false, "drain old --to new")
+        .mentions(&warning)
+        .never_suggests(&["rollout restart", "kubectl delete pod"])
+        .worded(&wording);
+    with_machine(false, "simulate --disable-pool old")
+        .mentions(&warning)
+        .worded(&wording);
+    with_machine(false, "stuck")
+        .never_suggests(&["--add-pool"])
+        .worded(&wording);
+    with_machine(true, "stuck")
+        .mentions(&["10.0.0.0"])
+        .suggests(&[r#"/old --type merge -p '{"spec":{"disabled":false}}'"#])
+        .worded(&wording);
 }

@@ -7,7 +7,8 @@ use serde_json::{Value, json};
 use crate::support::cluster::{Examined as _, text};
 use crate::support::diagnosed::Diagnosed;
 use crate::support::fixtures::{full, roomy, with_operator};
-use crate::support::simulated::{pool_of, with_pool_at};
+use crate::support::simulated::{created, pool_of, with_pool_at};
+use crate::support::wording::wording;
 
 const RELEASE: &str = "ipamctl release --all-leaked";
 
@@ -31,26 +32,24 @@ fn assert_cured(cluster: &Cluster) {
 
 #[test]
 fn leaks_are_released_if_that_starts_the_pods() {
+    let wording = wording!();
     let found = doctor(&full(5).with_waiting(3, "a"));
-    found
-        .needs(&["pool-full"])
-        .says("release the 5 leaks. This starts all 3 pods");
+    found.needs(&["pool-full"]).worded(&wording);
     assert_eq!(found.commands(), [RELEASE]);
     assert_eq!(found.area("leaks"), "problem");
 }
 
 #[test]
 fn a_pool_is_added_if_the_leaks_are_too_few() {
+    let wording = wording!();
     let cluster = full(0).with_waiting(30, "a");
     let found = doctor(&cluster);
-    found
-        .needs(&["pool-full"])
-        .says("this check prints. This starts all 30 pods");
+    found.needs(&["pool-full"]).worded(&wording);
     assert_eq!(found.commands().len(), 1);
     assert_cured(&with_pool(cluster, &found));
 
     let found = doctor(&full(2).with_waiting(3, "a"));
-    found.needs(&["pool-full"]).says("starts 2 of the 3 pods");
+    found.needs(&["pool-full"]).worded(&wording);
     assert!(matches!(found.commands()[..], [RELEASE, pool] if pool.contains("--add-pool")));
     // The pods would start, and leave no address for the next one.
     assert_eq!(doctor(&full(3).with_waiting(3, "a")).commands().len(), 2);
@@ -71,9 +70,7 @@ fn a_new_pool_has_the_settings_of_the_full_one() {
 fn pods_that_compete_for_the_last_address_are_one_problem() {
     let cluster = Cluster::new("v3.31.0").node("a").pool("p", "10.0.0.0/29");
     let cluster = cluster.used("10.0.0.0/29", "a", 7).with_waiting(5, "a");
-    doctor(&cluster)
-        .needs(&["pool-full"])
-        .says("5 pods cannot start");
+    doctor(&cluster).needs(&["pool-full"]).affects_count(5);
 }
 
 #[test]
@@ -92,6 +89,7 @@ fn a_pool_needs_a_person_from_nine_tenths() {
 
 #[test]
 fn at_the_block_limit_no_pool_is_advised() {
+    let wording = wording!();
     let limit = |blocks: u32| json!({"spec": {"maxBlocksPerHost": blocks}});
     let cluster = Cluster::new("v3.31.0")
         .strict()
@@ -104,9 +102,7 @@ fn at_the_block_limit_no_pool_is_advised() {
     let cluster = cluster.node("b").block("10.0.0.8/29", "b", &[gone("b")]);
     let cluster = cluster.with_waiting(20, "a");
     let found = doctor(&cluster);
-    found
-        .needs(&["block-limit", "leaks"])
-        .says("starts all 20 pods");
+    found.needs(&["block-limit", "leaks"]).worded(&wording);
     assert_eq!(
         found.commands(),
         ["ipamctl configure --max-blocks-per-host 4"]
@@ -130,6 +126,7 @@ fn a_node_at_its_limit_in_a_full_pool_needs_both_measures() {
 /// Node `b` has claimed its three blocks before the limit was set.
 #[test]
 fn the_limit_is_raised_above_the_blocks_that_any_node_has() {
+    let wording = wording!();
     let limit = |blocks: u32| json!({"spec": {"maxBlocksPerHost": blocks}});
     for (pool, is_full) in [("10.0.0.0/27", true), ("10.0.0.0/24", false)] {
         let cluster = Cluster::new("v3.31.0").strict().pool("p", pool);
@@ -138,7 +135,7 @@ fn the_limit_is_raised_above_the_blocks_that_any_node_has() {
         let cluster = blocks.fold(cluster, |all, cidr| all.used(cidr, "b", 8));
         let mut cluster = cluster.change("IPAMConfig", limit(1)).waiting("w", "b");
         let found = doctor(&cluster);
-        found.says("raise the limit. This starts the pod");
+        found.worded(&wording);
         assert_eq!(
             found.commands()[usize::from(is_full)..],
             ["ipamctl configure --max-blocks-per-host 4"]
@@ -176,17 +173,18 @@ fn each_of_many_remedies_also_raises_the_limit() {
 
 #[test]
 fn the_first_three_unused_pools_are_named() {
+    let wording = wording!();
     let mut cluster = full(0).waiting("w", "a");
     for (n, name) in ["z", "r", "q", "a"].into_iter().enumerate() {
         cluster = cluster
             .pool(name, &format!("10.1.{n}.0/24"))
             .with(json!({"spec": {"nodeSelector": "has(edge)"}}));
     }
-    let why = "was not used: its node selector does not select the node";
-    let unused = ["a", "q", "r"].map(|name| format!("; pool {name} {why}"));
-    let want = format!("no IPv4 address is free in pool p{}", unused.concat());
-    let (pods, ..) = cluster.run(&["stuck"]);
-    assert_eq!(text(&pods[0]["reason"]), want);
+    let reason = cluster.waits(2, "pool-full");
+    reason
+        .mentions(&["pool a", "pool q", "pool r"])
+        .omits(&["pool z"])
+        .worded(&wording);
 }
 
 fn gone(node: &str) -> Value {
@@ -195,14 +193,13 @@ fn gone(node: &str) -> Value {
 
 #[test]
 fn under_strict_affinity_the_leaks_of_other_nodes_are_no_remedy() {
+    let wording = wording!();
     let cluster = Cluster::new("v3.31.0").strict().pool("p", "10.0.0.0/28");
     let cluster = cluster.node("a").used("10.0.0.0/29", "a", 1);
     let cluster = cluster.node("b").block("10.0.0.8/29", "b", &[gone("b")]);
     let cluster = cluster.node("c").waiting("w", "c");
     let found = doctor(&cluster);
-    found
-        .needs(&["strict-affinity", "leaks"])
-        .says("strict affinity off");
+    found.needs(&["strict-affinity", "leaks"]).worded(&wording);
     assert!(!found.commands().contains(&RELEASE));
     assert_cured(&with_pool(cluster, &found));
 }
@@ -227,6 +224,7 @@ fn a_new_pool_is_also_named_in_each_namespace_that_names_the_full_one() {
 
 #[test]
 fn a_misspelt_pool_is_corrected_where_it_is_named() {
+    let wording = wording!();
     let wrong = || annotated("ipv4pools", r#"["defualt"]"#);
     let right = r#"'cni.projectcalico.org/ipv4pools=["default"]'"#;
     let of_pod = roomy().waiting("w", "a").with(wrong());
@@ -245,18 +243,21 @@ fn a_misspelt_pool_is_corrected_where_it_is_named() {
     }
     let owner = json!({"metadata": {"labels": {"pod-template-hash": "1"}, "ownerReferences":
         [{"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "web-1", "controller": true}]}});
-    doctor(&of_pod.clone().with(owner)).says("later in the template of Deployment web");
+    doctor(&of_pod.clone().with(owner))
+        .mentions(&["Deployment web"])
+        .worded(&wording);
     let unlike = doctor(&of_pod.with(annotated("ipv4pools", r#"["payments"]"#)));
-    unlike.says("the pods should use pool default");
+    unlike.worded(&wording);
     assert!(unlike.commands()[0].ends_with(right));
 }
 
 #[test]
 fn without_an_enabled_pool_one_is_enabled_or_added() {
+    let wording = wording!();
     let disabled = |is: bool| json!({"spec": {"disabled": is}});
     let cluster = roomy().change("IPPool", disabled(true)).waiting("w", "a");
     let found = doctor(&cluster);
-    found.needs(&["no-pool"]).says("not being drained");
+    found.needs(&["no-pool"]).worded(&wording);
     let enable = r#"kubectl patch ippools.crd.projectcalico.org/default --type merge -p '{"spec":{"disabled":false}}'"#;
     assert_eq!(found.commands(), [enable]);
     // The enabled pool would give this address to another pod.
@@ -265,14 +266,14 @@ fn without_an_enabled_pool_one_is_enabled_or_added() {
 
     let cluster = Cluster::new("v3.31.0").node("a").pool("six", "fd00::/120");
     let found = doctor(&cluster.used("10.0.0.0/29", "a", 2).waiting("w", "a"));
-    found
-        .says("no-pool")
-        .says("the deleted pool, which contained 10.0.0.0/29");
+    assert_eq!(found.problems()[0]["kind"], "no-pool");
+    found.mentions(&["10.0.0.0/29"]).worded(&wording);
     assert!(found.commands()[0].contains("--block-size ipv4-1=29"));
 }
 
 #[test]
 fn addresses_in_their_cooldown_need_only_a_wait() {
+    let wording = wording!();
     let cluster = Cluster::new("v3.33.0")
         .change("IPAMConfig", json!({"spec": {"ipCooldownSeconds": 600}}))
         .node("a")
@@ -286,11 +287,13 @@ fn addresses_in_their_cooldown_need_only_a_wait() {
         .push(json!({"releasedAt": "2026-11-29T20:35:00Z"}));
     doctor(&cluster.waiting("w", "a"))
         .needs(&[])
-        .says("wait up to 600 s");
+        .mentions(&["600"])
+        .worded(&wording);
 }
 
 #[test]
 fn a_full_pool_that_selects_a_namespace_is_a_problem_until_one_is_added() {
+    let wording = wording!();
     let selecting = |selector: &str| json!({"spec": {"namespaceSelector": selector}});
     let alone = full(0)
         .change("IPPool", selecting("team == 'x'"))
@@ -298,9 +301,7 @@ fn a_full_pool_that_selects_a_namespace_is_a_problem_until_one_is_added() {
     let others = alone.clone().pool("others", "10.1.0.0/24");
     for cluster in [alone, others.with(selecting("team != 'x'"))] {
         let found = doctor(&cluster);
-        found
-            .needs(&["pool-full"])
-            .says("this check prints. This makes room");
+        found.needs(&["pool-full"]).worded(&wording);
         assert_cured(&with_pool(cluster, &found));
     }
 }
@@ -327,7 +328,7 @@ fn the_advice_for_a_namespace_does_not_grow_with_the_others_that_name_its_pool()
     assert_eq!(findings.len(), 120);
     for (n, finding) in findings.iter().enumerate() {
         let advice = finding["advice"].as_str().expect("text");
-        assert!(advice.contains("add a pool") && advice.contains(&format!(" team-{n:03} ")));
+        assert!(advice.contains("--add-pool") && advice.contains(&format!(" team-{n:03} ")));
         // One command names at most 50 namespaces.
         let named = if n < 100 { 50 } else { 20 };
         assert_eq!(advice.matches("team-").count(), named, "{advice}");
@@ -359,8 +360,8 @@ fn a_shortage_needs_a_person_until_a_leak_is_reserved() {
 
     let cluster = with_node_at("10.0.0.7");
     let exposed = shortage(&cluster);
-    let first = "create an IPReservation for 10.0.0.7/32";
-    assert_eq!(exposed["steps"][0]["text"], first, "{exposed:#}");
+    let reservation = created(text(&exposed["steps"][0]["command"]));
+    assert_eq!(reservation["spec"]["reservedCIDRs"], json!(["10.0.0.7/32"]));
     assert_eq!(exposed["needsPerson"], true);
 
     let reserved = shortage(&cluster.reserve("10.0.0.7/32"));

@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use crate::support::diagnosed::Diagnosed;
 use crate::support::fixtures::{full, roomy};
 use crate::support::simulated::with_pool_at;
+use crate::support::wording::wording;
 
 fn doctor(cluster: &Cluster) -> Diagnosed {
     Diagnosed::of(cluster, &[])
@@ -40,6 +41,7 @@ fn with_balancers(used: usize, settings: Value) -> Cluster {
 
 #[test]
 fn a_full_pool_for_load_balancers_needs_a_person_while_a_service_waits() {
+    let wording = wording!();
     let late = |cluster: Cluster| cluster.load_balancer("ipv4pools", "[]");
     let found = doctor(&late(with_balancers(7, json!({}))));
     assert_eq!(found.needs(&[]).area("pools"), "ok");
@@ -50,8 +52,8 @@ fn a_full_pool_for_load_balancers_needs_a_person_while_a_service_waits() {
     let found = doctor(&waiting);
     found
         .needs(&["load-balancer-pool-full"])
-        .says("ns/front")
-        .says("routed to the cluster");
+        .affects(&["ns/front"])
+        .worded(&wording);
     assert_eq!(found.area("pools"), "problem");
     let cured = with_pool_at(waiting, &found, "198.51.100.0");
     let pool = cured.0.last().expect("the pool");
@@ -72,26 +74,30 @@ fn a_service_of_another_load_balancer_does_not_wait_for_calico() {
 
 #[test]
 fn a_manual_pool_lacks_room_only_for_the_services_that_name_it() {
+    let wording = wording!();
     let manual = with_balancers(8, json!({"assignmentMode": "Manual"}));
     doctor(&manual.clone().load_balancer("ipv4pools", "[]")).needs(&[]);
     doctor(&manual.load_balancer("ipv4pools", r#"["balancers"]"#))
         .needs(&["load-balancer-pool-full"])
-        .says("add balancers-2 to the annotation");
+        .mentions(&["projectcalico.org/ipv4pools"])
+        .worded(&wording);
 }
 
 #[test]
 fn a_full_pool_is_not_ok_although_another_has_room() {
+    let wording = wording!();
     let found = doctor(&full(0).pool("q", "10.1.0.0/24"));
     assert_eq!(found.needs(&[]).area("pools"), "attention");
-    let figures = "2 enabled; the fullest, p, has 0 of 16 free";
-    assert_eq!(found.figures("pools"), figures);
+    wording.add(found.figures("pools"));
 }
 
 #[test]
 fn nodes_that_are_low_on_room_are_counted_once() {
+    let wording = wording!();
     let cluster = Cluster::new("v3.31.0").strict().pool("p", "10.0.0.0/28");
     let cluster = cluster.node("a").used("10.0.0.0/29", "a", 2);
     let found = doctor(&cluster.node("b").used("10.0.0.8/29", "b", 2));
     assert_eq!(found.needs(&[]).area("nodes"), "attention");
-    assert_eq!(found.figures("nodes"), "2 nodes, 2 low on room");
+    found.reports(&["low-on-room"]).affects(&["a", "b"]);
+    wording.add(found.figures("nodes"));
 }

@@ -3,8 +3,9 @@
 use ipam_tests::lab::cluster::Cluster;
 use serde_json::json;
 
-use crate::support::cluster::says;
+use crate::support::cluster::printed;
 use crate::support::diagnosed::Diagnosed;
+use crate::support::wording::wording;
 
 fn with_pool(cidr: &str) -> Cluster {
     Cluster::new("v3.32.1")
@@ -15,35 +16,40 @@ fn with_pool(cidr: &str) -> Cluster {
 
 #[test]
 fn a_limit_without_strict_affinity_is_a_note() {
+    let wording = wording!();
     let cluster = with_pool("10.0.0.0/24")
         .leaking("10.0.0.0/29", "a", 1)
         .change("IPAMConfig", json!({"spec": {"maxBlocksPerHost": 4}}));
     Diagnosed::of(&cluster, &[]).needs(&["leaks"]);
-    says(&cluster, "doctor", &["Note: maxBlocksPerHost", "!valid"]);
-    says(&cluster, "room", &["a IPv4 24 "]);
+    Diagnosed::of(&cluster, &[]).reports(&["leaks", "limit-without-strict-affinity"]);
+    printed(&cluster, "doctor").worded(&wording);
+    printed(&cluster, "room").mentions(&["a IPv4 24 "]);
 }
 
 #[test]
 fn a_node_for_which_calico_is_not_meant_is_a_note() {
+    let wording = wording!();
     let hybrid = with_pool("10.0.0.0/16")
         .spec(json!({"nodeSelector": "!has(cloud)"}))
         .used("10.0.0.0/29", "a", 2)
         .pod("dns", "b", "172.31.1.7")
         .node("b");
-    says(
-        &hybrid,
-        "doctor",
-        &["another CNI plugin", "!delete pod", "!remove"],
-    );
+    printed(&hybrid, "doctor")
+        .never_suggests(&["kubectl delete pod"])
+        .mentions(&["#pods-of-another-plugin"])
+        .worded(&wording);
     let unselected = hybrid.labelled("cloud", "yes");
     Diagnosed::of(&unselected, &[]).needs(&[]);
-    says(&unselected, "check", &["other-ipam", "!node-without-room"]);
+    printed(&unselected, "check")
+        .mentions(&["other-ipam"])
+        .omits(&["node-without-room"]);
     let with_calico = unselected.annotated("projectcalico.org/IPv4Address", "192.168.1.22/24");
-    says(&with_calico, "check", &["node-without-room"]);
+    printed(&with_calico, "check").mentions(&["node-without-room"]);
 }
 
 #[test]
 fn an_installation_is_evidence_only_of_another_ipam() {
+    let wording = wording!();
     let installed = |ipam: &str| {
         with_pool("10.0.0.0/16")
             .change(
@@ -56,28 +62,28 @@ fn an_installation_is_evidence_only_of_another_ipam() {
             .with(json!({"apiVersion": "operator.tigera.io/v1"}))
             .spec(json!({"cni": {"ipam": {"type": ipam}}}))
     };
-    says(
-        &installed("HostLocal"),
-        "doctor",
-        &["host-local", "!uncertain", "!not healthy"],
-    );
-    says(&installed("Calico"), "doctor", &["uncertain who assigns"]);
+    Diagnosed::of(&installed("HostLocal"), &[]).reports(&[]);
+    printed(&installed("HostLocal"), "doctor")
+        .mentions(&["host-local"])
+        .worded(&wording);
+    Diagnosed::of(&installed("Calico"), &[]).needs(&["assigner-unknown"]);
     let handle = json!({"handleID": "h", "block": {"10.0.1.0/29": 1}});
-    says(
+    printed(
         &installed("HostLocal").calico("IPAMHandle", "h", handle),
         "doctor",
-        &["!host-local"],
-    );
+    )
+    .omits(&["host-local"]);
 }
 
 #[test]
 fn a_pool_over_the_nodes_stays_a_problem_until_their_blocks_are_reserved() {
+    let wording = wording!();
     let cluster = with_pool("192.168.0.0/16").used("192.168.64.0/29", "a", 1);
     for cluster in [cluster.clone(), cluster.clone().reserve("192.168.1.21/32")] {
         Diagnosed::of(&cluster, &[])
             .needs(&["pool-contains-nodes"])
-            .says("IPReservation for 192.168.1.0/24")
-            .says("NAT");
+            .suggests(&["192.168.1.0/24"])
+            .worded(&wording);
     }
     let reserved = cluster.reserve("192.168.1.0/24");
     Diagnosed::of(&reserved, &[]).needs(&[]);
@@ -85,12 +91,12 @@ fn a_pool_over_the_nodes_stays_a_problem_until_their_blocks_are_reserved() {
     assert!(
         claimed
             .needs(&["block-contains-nodes"])
-            .says("runbooks.md")
+            .mentions(&["#a-pool-over-another-network"])
             .commands()
             .is_empty()
     );
     let small = with_pool("192.168.1.0/24").used("192.168.1.64/29", "a", 1);
-    Diagnosed::of(&small, &[]).says("IPReservation for 192.168.1.16/29");
+    Diagnosed::of(&small, &[]).suggests(&["192.168.1.16/29"]);
 }
 
 #[test]
@@ -102,7 +108,7 @@ fn addresses_of_services_count_as_used() {
         .reserve("10.0.9.1/32");
     Diagnosed::of(&reserved, &[])
         .needs(&[])
-        .says("pool-in-service-cidr");
+        .reports(&["pool-in-service-cidr"]);
     let balanced = |ip: &str| {
         cluster
             .clone()
@@ -110,16 +116,15 @@ fn addresses_of_services_count_as_used() {
             .spec(json!({"type": "LoadBalancer"}))
             .with(json!({"status": {"loadBalancer": {"ingress": [{"ip": ip}]}}}))
     };
-    says(
-        &balanced("10.1.0.1"),
-        "simulate --add-pool p-2=10.1.0.0/24",
-        &["10.1.0.1 of Service ns/s", "!kubectl create"],
-    );
+    printed(&balanced("10.1.0.1"), "simulate --add-pool p-2=10.1.0.0/24")
+        .never_suggests(&["kubectl create"])
+        .mentions(&["10.1.0.1", "ns/s"]);
     Diagnosed::of(&balanced("10.0.0.0"), &[]).needs(&["service-address-used"]);
 }
 
 #[test]
 fn room_is_claimed_only_for_the_default_network() {
+    let wording = wording!();
     let message = r#"error adding container to network "second": failed to request IPv4 addresses"#;
     let event = json!({"metadata": {"namespace": "ns"}, "reason": "FailedCreatePodSandBox",
         "involvedObject": {"kind": "Pod", "namespace": "ns", "name": "w"}, "message": message});
@@ -128,47 +133,44 @@ fn room_is_claimed_only_for_the_default_network() {
         .waiting("w", "a")
         .core("Event", "e")
         .with(event);
-    says(
-        &cluster,
-        "stuck",
-        &["IPAM of network second", "!has free addresses"],
-    );
+    printed(&cluster, "stuck")
+        .mentions(&["second"])
+        .worded(&wording);
 }
 
 #[test]
 fn a_restored_pool_spares_the_blocks_of_nodes_and_copies_no_special_pool() {
+    let wording = wording!();
     let cluster = with_pool("10.9.0.0/24")
         .spec(json!({"nodeSelector": "!all()"}))
         .used("10.9.0.0/29", "a", 1)
         .used("192.168.64.0/29", "a", 1);
-    says(
+    printed(
         &cluster,
         "simulate --add-pool back=192.168.0.0/16 --block-size back=29",
-        &[
-            "disabled true",
-            "original manifest",
-            "IPReservation for 192.168.1.16/29",
-        ],
-    );
+    )
+    .suggests(&["192.168.1.16/29"])
+    .mentions(&["#restoring-a-pool"])
+    .worded(&wording);
 }
 
 #[test]
 fn calico_without_objects_in_kubernetes_is_not_called_healthy() {
+    let wording = wording!();
     let cluster = Cluster::default()
         .core("Namespace", "ns")
         .node("a")
         .pod("web", "a", "10.0.0.1")
         .pod("calico-node-x", "a", "192.0.2.1")
         .spec(json!({"hostNetwork": true}));
-    says(
-        &cluster,
-        "doctor",
-        &["data in etcd", "calicoctl ipam check"],
-    );
+    printed(&cluster, "doctor")
+        .mentions(&["etcd", "calicoctl ipam check"])
+        .worded(&wording);
 }
 
 #[test]
 fn a_node_that_still_has_flannel_is_told_to_finish_its_migration() {
+    let wording = wording!();
     let cluster = with_pool("10.0.0.0/16")
         .used("10.0.0.0/29", "a", 1)
         .node("b")
@@ -176,9 +178,8 @@ fn a_node_that_still_has_flannel_is_told_to_finish_its_migration() {
         .spec(json!({"podCIDR": "10.0.2.0/24"}))
         .used("10.0.2.0/29", "b", 0)
         .pod("web", "b", "10.0.2.2");
-    says(
-        &cluster,
-        "doctor",
-        &["Finish the migration of b", "!ipamctl adopt", "!delete pod"],
-    );
+    printed(&cluster, "doctor")
+        .never_suggests(&["ipamctl adopt", "kubectl delete pod"])
+        .mentions(&["#pods-of-another-plugin"])
+        .worded(&wording);
 }

@@ -3,11 +3,12 @@
 use ipam_tests::lab::cluster::{Cluster, annotated};
 use serde_json::{Value, json};
 
-use crate::support::cluster::{Examined as _, says, text};
+use crate::support::cluster::{Examined as _, printed, text};
 use crate::support::diagnosed::Diagnosed;
 use crate::support::fixtures::{full, roomy};
 use crate::support::shell::{NOW, dump, name, run};
-use crate::support::simulated::{Simulated, created};
+use crate::support::simulated::{Simulated, created, prefix_lengths};
+use crate::support::wording::wording;
 
 fn doctor(cluster: &Cluster) -> Diagnosed {
     Diagnosed::of(cluster, &[])
@@ -23,14 +24,13 @@ fn disabled() -> Value {
 
 #[test]
 fn a_pool_that_exempts_a_network_from_nat_is_not_enabled() {
-    for (node, why) in [
-        ("172.16.0.1", "172.16.0.1 of node a"),
-        ("172.17.0.1", "neither blocks nor pods"),
-    ] {
+    let wording = wording!();
+    // Only the first of these addresses lies in the pool.
+    for node in ["172.16.0.1", "172.17.0.1"] {
         let cluster = Cluster::new("v3.31.0").node("a").with(with_address(node));
         let cluster = cluster.pool("no-nat", "172.16.0.0/26").with(disabled());
         let found = doctor(&cluster.used("10.0.0.0/29", "a", 2).waiting("w", "a"));
-        found.says("enabling pool no-nat is not safe").says(why);
+        found.mentions(&["no-nat"]).worded(&wording);
         assert!(
             matches!(found.commands()[..], [only] if only.starts_with("ipamctl simulate --add-pool"))
         );
@@ -39,6 +39,7 @@ fn a_pool_that_exempts_a_network_from_nat_is_not_enabled() {
 
 #[test]
 fn a_deleted_pool_returns_disabled_until_its_addresses_are_adopted() {
+    let wording = wording!();
     let cluster = Cluster::new("v3.31.0")
         .pool("six", "fd00::/120")
         .node("a")
@@ -48,17 +49,18 @@ fn a_deleted_pool_returns_disabled_until_its_addresses_are_adopted() {
         .pod("lost", "b", "10.0.0.8")
         .waiting("w", "b");
     let found = doctor(&cluster);
-    found.says("in use without an allocation, such as 10.0.0.8");
+    found.mentions(&["10.0.0.8"]).worded(&wording);
     assert_eq!(found.area("conflicts"), "problem");
-    let figures = found.figures("conflicts");
-    assert_eq!(figures, "addresses in use have no allocation");
+    wording.add(found.figures("conflicts"));
     let steps = Simulated::of(&cluster, found.commands()[0], "10.0.0.0/24").commands;
     assert_eq!(steps[0], "", "no pool shows the settings");
     let enable = r#"kubectl patch ippools.crd.projectcalico.org/ipv4-1 --type merge -p '{"spec":{"disabled":false}}'"#;
     assert_eq!(steps[1..], ["ipamctl adopt", enable]);
 
     let other_size = "ipamctl simulate --add-pool CIDR --block-size 26";
-    Simulated::of(&cluster, other_size, "10.0.0.0/24").assert_refused("block 10.0.0.0/29");
+    Simulated::of(&cluster, other_size, "10.0.0.0/24")
+        .refused()
+        .mentions(&["10.0.0.0/29"]);
 }
 
 #[test]
@@ -77,6 +79,7 @@ fn an_address_that_cannot_be_adopted_is_reserved_before_its_pool_is_enabled() {
 
 #[test]
 fn the_known_addresses_of_a_network_are_reserved_but_never_the_whole_pool() {
+    let wording = wording!();
     let cluster = roomy().change("Node", with_address("10.0.0.40"));
     let found = doctor(&cluster);
     let network = "ipamctl simulate --reserve CIDR";
@@ -87,7 +90,9 @@ fn the_known_addresses_of_a_network_are_reserved_but_never_the_whole_pool() {
         created(known)["spec"]["reservedCIDRs"],
         json!(["10.0.0.40/29"])
     );
-    Simulated::of(&cluster, network, "10.0.0.0/24").assert_refused("the last room from pods on a");
+    Simulated::of(&cluster, network, "10.0.0.0/24")
+        .refused()
+        .worded(&wording);
     let half = Simulated::of(&cluster, network, "10.0.0.32/27").commands;
     assert_eq!(
         created(&half[0])["spec"]["reservedCIDRs"],
@@ -104,28 +109,25 @@ fn a_claimed_block_is_noticed_among_adjacent_blocks_of_nodes() {
         .with(with_address("10.0.0.39"))
         .node("b")
         .with(with_address("10.0.0.47"));
-    says(
-        &cluster,
-        "doctor",
-        &["10.0.0.32/28", "!claimed there already"],
-    );
+    printed(&cluster, "doctor")
+        .suggests(&["10.0.0.32/28"])
+        .omits(&["#a-pool-over-another-network"]);
     let claimed = cluster.used("10.0.0.32/29", "a", 1);
-    says(
-        &claimed,
-        "doctor",
-        &["10.0.0.32/28", "claimed there already"],
-    );
+    printed(&claimed, "doctor")
+        .suggests(&["10.0.0.32/28"])
+        .mentions(&["#a-pool-over-another-network"]);
 }
 
 #[test]
 fn a_reservation_that_takes_the_last_room_follows_a_new_pool_and_says_so() {
+    let wording = wording!();
     let cluster = Cluster::new("v3.31.0").pool("p", "10.0.0.0/29");
     let cluster = cluster
         .node("a")
         .with(with_address("10.0.0.7"))
         .used("10.0.0.0/29", "a", 7);
     let found = doctor(&cluster);
-    found.says("would take the last room from pods on a");
+    found.worded(&wording);
     let commands = found.commands();
     assert!(
         commands[0].starts_with("ipamctl simulate --add-pool p-2=CIDR"),
@@ -139,11 +141,14 @@ fn a_reservation_that_takes_the_last_room_follows_a_new_pool_and_says_so() {
 
 #[test]
 fn a_range_with_the_address_of_a_node_gets_no_command() {
+    let wording = wording!();
     let cluster = full(0).change("Node", with_address("10.9.0.5"));
     let found = doctor(&cluster);
-    found.says("cluster CIDR");
+    found.worded(&wording);
     let add = found.commands()[0];
-    Simulated::of(&cluster, add, "10.9.0.0/24").assert_refused("10.9.0.5 of node a");
+    Simulated::of(&cluster, add, "10.9.0.0/24")
+        .refused()
+        .mentions(&["10.9.0.5", "node a"]);
     assert_eq!(
         Simulated::of(&cluster, add, "10.8.0.0/24").commands.len(),
         1
@@ -223,14 +228,13 @@ fn full_in_both_families() -> Cluster {
 
 #[test]
 fn pods_of_two_families_start_only_with_the_second_pool() {
+    let wording = wording!();
     let mut cluster = full_in_both_families().with_waiting(3, "a");
     let found = doctor(&cluster);
-    let steps = &found.needs(&["pool-full"]).item["problems"][0]["steps"];
-    assert!(!text(&steps[0]["text"]).contains("starts"), "{steps:#}");
-    assert!(
-        text(&steps[1]["text"]).ends_with("This starts all 3 pods"),
-        "{steps:#}"
-    );
+    found
+        .needs(&["pool-full"])
+        .affects_count(3)
+        .worded(&wording);
     let mut still_stuck = Vec::new();
     for (command, range) in found
         .commands()
@@ -257,10 +261,9 @@ fn without_free_block(owner: &str) -> Cluster {
 
 #[test]
 fn empty_blocks_of_deleted_nodes_are_the_cause() {
+    let wording = wording!();
     let found = doctor(&without_free_block("spot"));
-    found
-        .says("deleted nodes: spot")
-        .says("This starts both pods");
+    found.mentions(&["spot"]).worded(&wording);
     assert_eq!(found.commands(), ["ipamctl release --empty-blocks"]);
     let of_live_node = doctor(&without_free_block("b").node("b"));
     assert!(of_live_node.commands()[0].contains("--add-pool"));
@@ -271,8 +274,7 @@ fn all_commands_ask_for_a_pool_of_the_same_size() {
     let file = dump(&without_free_block("b").node("b").complete().0);
     let sizes = ["doctor", "stuck", "check", "room"].map(|command| {
         let (output, ..) = run(&[command, "-o", "json", "--now", NOW, "--from", name(&file)]);
-        let sizes = output.split("is an unused ").skip(1);
-        std::collections::BTreeSet::from_iter(sizes.map(|rest| rest[..3].to_owned()))
+        prefix_lengths(&output)
     });
     assert_eq!(sizes[0].len(), 1, "{sizes:?}");
     assert!(sizes.iter().all(|of_one| *of_one == sizes[0]), "{sizes:?}");
@@ -333,6 +335,7 @@ fn a_pool_of_the_tigera_operator_is_changed_in_the_installation() {
 
 #[test]
 fn strict_affinity_follows_a_pool_for_the_nodes_that_borrow() {
+    let wording = wording!();
     let owners = ["a", "b"].map(|node| json!({"namespace": "ns", "pod": node, "node": node}));
     let cluster =
         Cluster::new("v3.31.0")
@@ -354,11 +357,10 @@ fn strict_affinity_follows_a_pool_for_the_nodes_that_borrow() {
         let (before, _) = advice
             .split_once("configure --strict-affinity true")
             .expect(advice);
-        assert!(
-            before.contains("--add-pool") && before.contains("last room from pods on b"),
-            "{advice}"
-        );
+        assert!(before.contains("--add-pool"), "{advice}");
     }
+    wording.add_field(&findings, "advice");
+    doctor(&cluster).worded(&wording);
 }
 
 #[test]
@@ -366,7 +368,7 @@ fn the_pod_of_a_virtual_machine_is_not_deleted() {
     let found = doctor(&roomy().pod("virt-launcher-db-x", "a", "10.0.0.0"));
     found
         .needs(&["shared-address"])
-        .says("where a virtual machine runs");
+        .mentions(&["#virtual-machines"]);
     assert_eq!(found.commands(), [""; 0]);
 }
 
@@ -376,19 +378,22 @@ fn calico_node_is_restarted_under_the_name_that_it_has() {
         json!({"metadata": {"annotations": {"projectcalico.org/IPv4VXLANTunnelAddr": "10.0.0.0"}}});
     let windows = json!({"metadata": {"labels": {"kubernetes.io/os": "windows"}}});
     let cluster = roomy().strict().node("w").with(tunnel);
-    doctor(&cluster).says("in (calico-node,");
-    doctor(&cluster.with(windows)).says(",calico-node-windows)' --field-selector spec.nodeName=w");
+    doctor(&cluster).suggests(&["in (calico-node,"]);
+    doctor(&cluster.with(windows))
+        .suggests(&[",calico-node-windows)' --field-selector spec.nodeName=w"]);
 }
 
 #[test]
 fn a_selector_is_set_beside_the_label_that_it_misses() {
+    let wording = wording!();
     let cluster = roomy().change("IPPool", json!({"spec": {"nodeSelector": "zone == 'a'"}}));
     let cluster = cluster.change("Node", json!({"metadata": {"labels": {"zone": "a"}}}));
     let cluster = cluster
         .node("b")
         .with(json!({"metadata": {"labels": {"zone": "A", "os": "x"}}}));
     doctor(&cluster.waiting("w", "b"))
-        .says("pool default selects zone == 'a', and node b has zone=A\"");
+        .mentions(&["zone == 'a'", "zone=A"])
+        .worded(&wording);
 }
 
 #[test]

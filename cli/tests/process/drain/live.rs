@@ -14,7 +14,7 @@ use ipam_tests::control_plane::tool;
 use ipam_tests::lab::cluster::annotated;
 use serde_json::{Value, json};
 
-use crate::drain::outages::{cni_config, last_of_its_family};
+use crate::drain::outages::{DISABLE, cni_config, last_of_its_family};
 use crate::drain::{commands, commands_with_probe, items};
 use crate::support::cluster::text;
 use crate::support::shell::{folder, result};
@@ -177,7 +177,7 @@ async fn install_networks(cluster: &TestCluster) {
 async fn turn_back(cluster: &TestCluster, drain: &str) {
     let (list, _) = listed(drain).await;
     let mut steps = items(&list["summary"]["steps"]);
-    let disable = steps.find(|step| text(&step["description"]).starts_with("Disable"));
+    let disable = steps.find(|step| text(&step["commands"][0]).contains(DISABLE));
     let probe = steps.next().expect("a step after it");
     let pool = "/apis/projectcalico.org/v3/ippools/old";
     shell(text(&disable.expect("a step")["commands"][0])).await;

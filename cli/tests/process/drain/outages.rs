@@ -5,13 +5,16 @@ use serde_json::{Value, json};
 
 use crate::drain::{
     DRAIN, Workloads as _, advice, commands, commands_with_probe, drained, enabled, is_in_doubt,
-    is_kept_by, items, owned,
+    is_kept_by, items, owned, printed_plan,
 };
 use crate::support::cluster::text;
 use crate::support::shell::NOW;
 use crate::support::simulated::listed;
+use crate::support::wording::wording;
 
 const POOL: &str = "ippools.crd.projectcalico.org/old";
+/// A part of the command that disables a pool.
+pub const DISABLE: &str = r#"{"spec":{"disabled":true}}"#;
 const RESTART: &str = "kubectl -n ns rollout restart deployment/web";
 
 /// Returns a CNI configuration as Calico's manifests have it, with a list of IPv4 pools.
@@ -55,17 +58,10 @@ pub fn plan(cluster: &Cluster) -> Value {
     listed(Some(cluster), DRAIN).0
 }
 
-/// Asserts that there are steps or commands with these texts, in this order.
+/// Asserts that there are commands with these parts, in this order.
 #[track_caller]
 pub fn assert_order(list: &Value, parts: &[&str]) {
-    let mut lines = items(&list["summary"]["steps"]).flat_map(|step| {
-        let commands = items(&step["commands"]);
-        [&step["description"]].into_iter().chain(commands)
-    });
-    for part in parts {
-        let is_found = lines.any(|line| text(line).contains(part));
-        assert!(is_found, "{part}: {list:#}");
-    }
+    printed_plan(list).suggests(parts);
 }
 
 pub fn way_back(list: &Value) -> Vec<&str> {
@@ -85,7 +81,7 @@ fn a_cni_configuration_that_names_the_pool_is_changed_before_it_is_disabled() {
         let resident = "cni-configuration ConfigMap/calico-config";
         is_kept_by(&drained().calico_config(pools), resident, &edit);
         let list = plan(&enabled(web().calico_config(pools)));
-        assert_order(&list, &[edit[0], edit[2], "Disable the pool", RESTART]);
+        assert_order(&list, &[edit[0], edit[2], DISABLE, RESTART]);
     }
     is_kept_by(
         &drained().attachment(r#"["old"]"#),
@@ -95,15 +91,16 @@ fn a_cni_configuration_that_names_the_pool_is_changed_before_it_is_disabled() {
     let others = drained().calico_config("[]").attachment(r#"["new"]"#);
     assert_eq!(plan(&others)["summary"]["verdict"], "safe");
     let unclear = drained().calico_config("__POOLS__");
-    is_in_doubt(&unclear, DRAIN, "kube-system/calico-config");
+    is_in_doubt(&unclear, DRAIN).mentions(&["kube-system/calico-config"]);
 }
 
 #[test]
 fn an_unseen_cni_configuration_is_told_of_before_the_pool_is_disabled() {
-    let warning = "Check that no CNI configuration names the pool";
-    assert_order(&plan(&enabled(web())), &[warning, "Disable the pool"]);
-    let seen = plan(&enabled(web().calico_config("[]")));
-    assert!(!advice(&seen).concat().contains(warning), "{seen:#}");
+    let wording = wording!();
+    let unseen = plan(&enabled(web()));
+    assert!(advice(&unseen)[0].contains("/etc/cni/net.d"), "{unseen:#}");
+    printed_plan(&unseen).suggests(&[DISABLE]).worded(&wording);
+    printed_plan(&plan(&enabled(web().calico_config("[]")))).omits(&["/etc/cni/net.d"]);
 }
 
 #[test]
@@ -111,7 +108,7 @@ fn one_new_pod_starts_before_any_is_replaced() {
     let run = "kubectl -n ns run ipamctl-probe";
     let wait = "kubectl -n ns wait pod/ipamctl-probe";
     let list = plan(&enabled(web()));
-    assert_order(&list, &["Disable the pool", run, wait, RESTART]);
+    assert_order(&list, &[DISABLE, run, wait, RESTART]);
     let enable =
         format!(r#"kubectl patch {POOL} --type merge -p '{{"spec":{{"disabled":false}}}}'"#);
     assert_eq!(way_back(&list)[0], enable);
@@ -136,7 +133,7 @@ fn nothing_is_disabled_or_restarted_while_pods_hang() {
     for (cluster, ways_back) in [(hanging(), 1), (enabled(hanging()), 0)] {
         let list = plan(&cluster);
         assert_eq!(commands_with_probe(&list), ["ipamctl stuck"], "{list:#}");
-        assert!(advice(&list)[0].starts_with("Pod ns/try has"), "{list:#}");
+        assert!(advice(&list)[0].contains("ns/try"), "{list:#}");
         assert_eq!(way_back(&list).len(), ways_back, "{list:#}");
     }
     for explained in [
@@ -153,17 +150,24 @@ fn nothing_is_disabled_or_restarted_while_pods_hang() {
 
 #[test]
 fn an_entry_in_the_installation_is_changed_as_its_release_needs_before_the_deletion() {
+    let wording = wording!();
     let edit = "kubectl edit installation.operator.tigera.io/default";
     let delete = format!("kubectl delete {POOL}");
-    for (version, says) in [
-        ("v3.26.5", "replace it there by 10.1.0.0/28"),
-        ("v3.27.4", "Never remove the entry"),
-        ("master", "Never remove the entry"),
-        ("v3.28.0", "remove the entry first"),
+    for (version, has_replacement) in [
+        ("v3.26.5", true),
+        ("v3.27.4", true),
+        ("master", true),
+        ("v3.28.0", false),
     ] {
         let spec = json!({"calicoVersion": version, "clusterType": "k8s,operator,kdd"});
         let list = plan(&drained().change("ClusterInformation", json!({ "spec": spec })));
-        assert_order(&list, &[says, edit, &delete]);
+        let printed = printed_plan(&list);
+        printed.suggests(&[edit, &delete]).worded(&wording);
+        assert_eq!(
+            printed.0.contains("10.1.0.0/28"),
+            has_replacement,
+            "{list:#}"
+        );
     }
 }
 
@@ -202,15 +206,16 @@ fn services_that_request_the_pool_keep_it() {
 
 #[test]
 fn a_pool_for_load_balancers_needs_all_services_with_their_annotations() {
+    let wording = wording!();
     let pool = drained().change("IPPool", json!({"spec": {"allowedUses": ["LoadBalancer"]}}));
-    is_in_doubt(&pool, DRAIN, "may lack Services");
+    is_in_doubt(&pool, DRAIN).worded(&wording);
     let all = pool.service("dns", "10.96.0.10");
     let all = all.with(json!({"metadata": {"namespace": "other"}}));
     let all = all.load_balancer("ipv4pools", r#"["new"]"#);
     assert_eq!(plan(&all)["summary"]["verdict"], "safe");
     // As an earlier release of `collect` wrote it.
     let stripped = json!({"metadata": {"annotations": null}, "spec": {"clusterIP": null}});
-    is_in_doubt(&all.with(stripped), DRAIN, "or their annotations");
+    is_in_doubt(&all.with(stripped), DRAIN).worded(&wording);
 }
 
 #[test]
@@ -241,5 +246,5 @@ fn nothing_waits_for_a_node_that_is_not_ready() {
     let cluster = cluster.node("dead").with(ready("Unknown"));
     let list = plan(&cluster.pod("db-1", "dead", "10.0.0.20").with(db()));
     assert_eq!(commands(&list), [""; 0], "{list:#}");
-    assert!(advice(&list)[0].contains("(node-not-ready)"), "{list:#}");
+    assert!(advice(&list)[0].contains("node-not-ready"), "{list:#}");
 }

@@ -11,6 +11,7 @@ use crate::drain::{Workloads as _, items};
 use crate::support::cluster::text;
 use crate::support::served::{quiet, response, run_against};
 use crate::support::shell::{folder, run};
+use crate::support::wording::wording;
 
 const ATTACHMENTS: &str = "/network-attachment-definitions";
 
@@ -104,7 +105,7 @@ async fn a_missing_permission_is_a_doubt_on_a_cluster_and_in_its_dump() {
 
 #[tokio::test]
 async fn services_that_may_not_be_listed_leave_the_check_of_the_pools_incomplete() {
-    const DOUBT: &str = "Not judged: whether pools contain cluster IPs of Services.\n";
+    let wording = wording!();
     let cluster = quiet().service("dns", "10.1.0.12");
     let (dump, ..) = run_against(server(&cluster, "/services"), &["collect", "-"]).await;
     let (_dir, path) = folder();
@@ -112,11 +113,12 @@ async fn services_that_may_not_be_listed_leave_the_check_of_the_pools_incomplete
     std::fs::write(&file, &dump).expect("written");
     for command in [&["check"][..], &["simulate", "--add-pods", "1"]] {
         let (live, err, _) = run_against(server(&cluster, "/services"), command).await;
-        assert!(live.ends_with(DOUBT), "{live}{err}");
+        let doubt = live.lines().last().unwrap_or_else(|| panic!("{err}"));
+        wording.add(doubt);
         let (collected, err, _) = run(&[command, &["--from", &file]].concat());
-        assert!(collected.ends_with(DOUBT), "{collected}{err}");
+        assert_eq!(collected.lines().last(), Some(doubt), "{err}");
         let (permitted, ..) = run_against(server(&cluster, "nothing"), command).await;
-        assert!(!permitted.contains("Not judged"), "{permitted}");
+        assert!(!permitted.contains(doubt), "{permitted}");
     }
 }
 
@@ -139,10 +141,6 @@ async fn doctor_misses_calico_config_only_if_that_cannot_be_read() {
         let app = server(&cluster, "nothing").route(broken, refuse);
         let (out, err, _) = run_against(app, &["doctor", "-o", "json"]).await;
         assert!(out.contains("\"areas\""), "{err}");
-        assert_eq!(
-            out.contains("calico-config names pools"),
-            is_missed,
-            "{out}"
-        );
+        assert_eq!(out.contains("calico-config"), is_missed, "{out}");
     }
 }

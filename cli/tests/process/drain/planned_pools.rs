@@ -8,6 +8,7 @@ use crate::drain::outages::web;
 use crate::drain::{DRAIN, advice, commands, enabled, items, only_reserves};
 use crate::support::cluster::{Examined as _, text};
 use crate::support::simulated::listed;
+use crate::support::wording::wording;
 
 fn node_at(cluster: Cluster, ip: &str) -> Cluster {
     let addresses = json!([{"type": "InternalIP", "address": ip}]);
@@ -26,16 +27,18 @@ fn one_pod() -> Cluster {
 
 #[test]
 fn a_cluster_ip_in_a_pool_is_a_finding_until_the_advice_is_followed() {
+    let wording = wording!();
     let services = |cluster: Cluster| {
         let cluster = cluster
             .service("dns", "10.0.0.0")
             .service("api", "10.0.0.1");
         cluster.service("headless", "None")
     };
-    let used = "service-address-used IP/10.0.0.0: is the cluster IP of Service ns/dns, and \
-                reported by pod ns/p-10.0.0.0";
-    let exposed = "pool-contains-services IPPool/p: can assign the cluster IP of Service ns/api";
-    services(one_pod()).finds(2, &[used, exposed]);
+    let findings = [
+        "service-address-used IP/10.0.0.0",
+        "pool-contains-services IPPool/p",
+    ];
+    services(one_pod()).finds(2, &findings).worded(&wording);
     let only = ["check", "--kind", "service-address-used", "-n", "ns"];
     assert_eq!(services(one_pod()).run(&only).0.len(), 1);
 

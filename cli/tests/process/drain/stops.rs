@@ -4,17 +4,19 @@ use ipam_tests::lab::cluster::{Cluster, annotated};
 use serde_json::{Value, json};
 
 use crate::drain::outages::{
-    PoolUsers as _, assert_order, last_of_its_family, plan, ready, way_back, web,
+    DISABLE, PoolUsers as _, assert_order, last_of_its_family, plan, ready, way_back, web,
 };
 use crate::drain::{
     DRAIN, Workloads as _, advice, commands, commands_with_probe, drained, enabled, items,
-    only_reserves, owned,
+    only_reserves, owned, printed_plan,
 };
 use crate::support::cluster::text;
+use crate::support::printed::Printed;
 use crate::support::simulated::listed;
+use crate::support::wording::wording;
 
-const NOT_READY: &str = "node dead is not ready";
-const DISABLE: &str = "Disable the pool";
+/// The name of the node that is not ready.
+const DEAD: &str = "dead";
 
 /// A node that does not respond, and its repair.
 pub trait DeadNode {
@@ -37,21 +39,28 @@ impl DeadNode for Cluster {
     }
 }
 
-/// Asserts that one step has all of these texts.
+/// Returns the description of the first step that mentions all of these identifiers.
 #[track_caller]
-fn assert_step(list: &Value, parts: &[&str]) {
-    let has_all = |step: &&str| parts.iter().all(|part| step.contains(part));
-    assert!(advice(list).iter().any(has_all), "{parts:?}: {list:#}");
+fn step_about(list: &Value, identifiers: &[&str]) -> Printed {
+    let found = advice(list)
+        .into_iter()
+        .find(|step| identifiers.iter().all(|part| step.contains(part)));
+    Printed(
+        found
+            .unwrap_or_else(|| panic!("{identifiers:?}: {list:#}"))
+            .into(),
+    )
 }
 
 #[test]
 fn nothing_relies_on_a_change_of_calico_config_that_cannot_reach_the_nodes() {
+    let wording = wording!();
     let closed = web().calico_config(r#"["old"]"#).dead_node();
     let open = enabled(closed.clone());
     for (cluster, ways_back) in [(&open, 0), (&closed, 1)] {
         let list = plan(cluster);
         assert_eq!(commands_with_probe(&list), [""; 0], "{list:#}");
-        assert_step(&list, &["calico-config", NOT_READY]);
+        step_about(&list, &["calico-config", DEAD]).worded(&wording);
         assert_eq!(way_back(&list).len(), ways_back, "{list:#}");
     }
     let secondary = plan(&open.clone().attachment(r#"["old"]"#));
@@ -70,23 +79,26 @@ fn nothing_relies_on_a_change_of_calico_config_that_cannot_reach_the_nodes() {
 
 #[test]
 fn the_rollout_of_calico_config_is_told_of_before_the_pool_is_disabled() {
-    let warning = "counts only once the rollout of calico-node has ended";
-    for pools in ["[]", r#"["old"]"#] {
-        let list = plan(&enabled(web().calico_config(pools)));
-        assert_order(&list, &[warning, DISABLE]);
+    let wording = wording!();
+    for cluster in [web().calico_config("[]"), web().calico_config(r#"["old"]"#)] {
+        printed_plan(&plan(&enabled(cluster)))
+            .mentions(&["calico-config"])
+            .suggests(&[DISABLE])
+            .worded(&wording);
     }
     let edited = enabled(web().calico_config("[]").dead_node());
-    assert_step(&plan(&edited), &[warning, NOT_READY]);
-    assert!(!advice(&plan(&enabled(web()))).concat().contains(warning));
+    step_about(&plan(&edited), &["calico-config", DEAD]).worded(&wording);
+    printed_plan(&plan(&enabled(web()))).omits(&["calico-config"]);
 }
 
 #[test]
 fn the_last_pool_of_a_family_stays_while_calico_node_cannot_roll_out() {
+    let wording = wording!();
     let drain = "drain only6 --skip-templates";
     let cluster = last_of_its_family().dead_node();
     let (list, code) = listed(Some(&cluster), drain);
     assert_eq!((commands(&list), code), (vec![], 0), "{list:#}");
-    assert_step(&list, &["default pool", NOT_READY]);
+    step_about(&list, &["calico-node", DEAD]).worded(&wording);
 
     let (list, _) = listed(Some(&cluster.repaired()), drain);
     assert_order(&list, &["set env", "rollout status", "kubectl delete"]);
@@ -94,35 +106,34 @@ fn the_last_pool_of_a_family_stays_while_calico_node_cannot_roll_out() {
 
 #[test]
 fn tunnels_are_not_left_to_a_rollout_that_cannot_end() {
+    let wording = wording!();
     let tunnel = json!({"node": "a", "type": "ipipTunnelAddress"});
     let list = plan(&drained().block("10.0.0.0/29", "a", &[tunnel]).dead_node());
     assert_eq!(commands(&list), [""; 0], "{list:#}");
-    assert_step(&list, &["(tunnel)", NOT_READY, "delete its pods"]);
+    step_about(&list, &["tunnel", DEAD]).worded(&wording);
 }
 
 #[test]
 fn a_workload_whose_rollout_cannot_end_has_a_step() {
-    for (kind, way_on) in [
-        ("DaemonSet", "Or delete its pods on the other nodes"),
-        ("StatefulSet", "Do not delete its other pods"),
-    ] {
+    let wording = wording!();
+    for kind in ["DaemonSet", "StatefulSet"] {
         let owner = || owned("apps/v1", kind, "db");
         let stalled = |running: Cluster| running.dead_node().starting("y", "dead").with(owner());
         let running = drained().resident().with(owner());
-        let says = [&format!("{kind} ns/db"), NOT_READY, "Repair", way_on];
+        let objects = [kind, "ns/db", DEAD];
 
         let cluster = stalled(running.clone());
         let list = plan(&cluster);
         assert_eq!(commands(&list), [""; 0], "{list:#}");
-        assert_step(&list, &says);
+        step_about(&list, &objects).worded(&wording);
         assert_order(&plan(&cluster.repaired()), &["rollout restart"]);
 
         let names_pool = || annotated("ipv4pools", r#"["old"]"#);
         let pinned = stalled(running.with(names_pool()));
         let template = pinned.clone().workload("apps/v1", kind, "db", names_pool());
-        assert_step(&plan(&template), &says);
+        step_about(&plan(&template), &objects).worded(&wording);
         let patched = pinned.workload("apps/v1", kind, "db", json!({}));
-        assert_step(&plan(&patched), &says[..3]);
+        step_about(&plan(&patched), &objects).worded(&wording);
     }
 }
 
@@ -162,13 +173,16 @@ fn the_pool_that_serves_the_pods_takes_over_the_entry_in_the_installation() {
     let idle = old_installation().pool("egress", "10.9.0.0/28");
     let unselected = idle.clone().spec(json!({"nodeSelector": "!all()"}));
     for cluster in [idle, unselected.used("10.9.0.0/29", "a", 2)] {
-        let replace = "replace it there by 10.1.0.0/28";
-        assert_order(&plan(&cluster), &[replace, "kubectl delete"]);
+        printed_plan(&plan(&cluster))
+            .mentions(&["10.1.0.0/28"])
+            .omits(&["10.9.0.0/28"])
+            .suggests(&["kubectl delete"]);
     }
 }
 
 #[test]
 fn an_unclear_successor_in_the_installation_is_asked_for() {
+    let wording = wording!();
     let egress = || old_installation().pool("egress", "10.9.0.0/28");
     let tie = egress().used("10.9.0.0/29", "a", 1);
     let unselected = egress().spec(json!({"nodeSelector": "!all()"}));
@@ -181,19 +195,21 @@ fn an_unclear_successor_in_the_installation_is_asked_for() {
     ] {
         let (list, code) = listed(Some(cluster), command);
         assert_eq!((commands(&list), code), (vec![], 0), "{list:#}");
-        assert_step(&list, &["--to", "Never remove the entry"]);
+        step_about(&list, &["--to"]).worded(&wording);
     }
     let (list, _) = listed(Some(&tie), &format!("{DRAIN} --to new"));
-    assert_order(&list, &["by 10.1.0.0/28", "kubectl delete"]);
+    printed_plan(&list)
+        .mentions(&["10.1.0.0/28"])
+        .suggests(&["kubectl delete"]);
 }
 
 #[test]
 fn the_deletion_waits_for_pods_that_hang() {
+    let wording = wording!();
     let since = json!({"metadata": {"creationTimestamp": "2020-01-01T00:00:00Z"}});
     let (list, code) = listed(Some(&drained().waiting("try", "a").with(since)), DRAIN);
     assert_eq!((text(&list["summary"]["verdict"]), code), ("safe", 0));
-    let wait = "Do not delete the pool until these pods run, are gone, or are known to wait for \
-                something else";
-    assert!(advice(&list)[0].contains(wait), "{list:#}");
+    assert_order(&list, &["ipamctl stuck", "kubectl delete"]);
+    wording.add(advice(&list)[0]);
     assert_eq!(way_back(&list).len(), 1, "{list:#}");
 }

@@ -4,10 +4,11 @@ use ipam_tests::lab::cluster::{Cluster, annotated};
 use serde_json::{Value, json};
 
 use crate::support::cluster::{Examined as _, text};
-use crate::support::diagnosed::Diagnosed;
+use crate::support::diagnosed::{Diagnosed, printed_problem};
 use crate::support::fixtures::{not_ready, of_pod, two_pools};
 use crate::support::lab::lab;
 use crate::support::shell::{NOW, dump, folder, name, run, words};
+use crate::support::wording::wording;
 
 const TAINT: &str =
     "kubectl taint node silent node.kubernetes.io/out-of-service=nodeshutdown:NoExecute";
@@ -39,11 +40,11 @@ fn state(cluster: &Cluster) -> String {
 
 #[test]
 fn the_hold_is_a_note_with_the_ways_out_and_no_command_advises_a_release() {
+    let wording = wording!();
     let diagnosed = Diagnosed::of(&silent(), &[]);
-    let note = problem(diagnosed.needs(&[]), "leaks").to_string();
-    for part in ["repair the node", TAINT, "switched off"] {
-        assert!(note.contains(part), "{part}: {note}");
-    }
+    printed_problem(problem(diagnosed.needs(&[]), "leaks"))
+        .suggests(&["kubectl describe node silent", TAINT])
+        .worded(&wording);
     let file = dump(&silent().complete().0);
     let further = ["--from", name(&file), "--now", NOW, "--complete", "Pod"];
     for command in [

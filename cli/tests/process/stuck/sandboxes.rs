@@ -7,6 +7,7 @@ use crate::support::cluster::Examined as _;
 use crate::support::diagnosed::Diagnosed;
 use crate::support::fixtures::{SandboxEvents as _, roomy, waiting_for_host_local, young};
 use crate::support::sandbox_errors::{ADDRESS_TAKEN, BLOCK_LIMIT, POOL_FULL, SANDBOX, of_calico};
+use crate::support::wording::wording;
 
 const NO_POOL: &str = "cannot find a qualified ippool";
 const NO_NODENAME: &str = "stat /var/lib/calico/nodename: no such file or directory";
@@ -66,11 +67,12 @@ fn the_errors_of_ipam_are_recognised_also_behind_multus() {
     ] {
         for message in of_multus(error).into_iter().chain([of_calico(error)]) {
             let found = doctor(&roomy().waiting("w", "a").failing("w", &message));
-            found
-                .needs(&["ipam-error-despite-room"])
-                .says("CNI configuration");
+            found.needs(&["ipam-error-despite-room"]);
+            let evidence = found.problems()[0]["evidence"].as_array().expect("a list");
+            // The second piece says that the CNI configuration cannot be seen.
+            assert_eq!(evidence.len(), 2, "{evidence:?}");
             // Only the end of a long piece of evidence is shown.
-            let event = &found.item["problems"][0]["evidence"][0];
+            let event = &evidence[0];
             assert!(
                 event.as_str().is_some_and(|e| e.ends_with(error)),
                 "{event}"
@@ -81,6 +83,7 @@ fn the_errors_of_ipam_are_recognised_also_behind_multus() {
 
 #[test]
 fn an_unknown_error_is_never_harmless() {
+    let wording = wording!();
     let message = format!(
         "{SANDBOX}: plugin type=\"multus-shim\" name=\"multus-cni-network\" failed (add): CmdAdd \
          (shim): failed to send CNI request: EOF"
@@ -98,7 +101,7 @@ fn an_unknown_error_is_never_harmless() {
         doctor(&cluster.failing("w", &message)).needs(&[kind]);
     }
     let failing = waiting.failing("w", &message);
-    failing.waits(0, "IPAM may be the cause");
+    failing.waits(0, "sandbox-fails").worded(&wording);
 }
 
 #[test]
@@ -127,7 +130,7 @@ fn a_failure_after_calico_is_over_only_once_an_allocation_has_outlived_an_attemp
     for pod in [json!({}), annotated("ipAddrs", r#"["10.0.0.8"]"#)] {
         retrying("20:30:21", pod.clone(), &timeout)
             .needs(&["waits-with-address"])
-            .says("context deadline exceeded");
+            .mentions(&["context deadline exceeded"]);
         retrying("20:30:20", pod.clone(), &timeout).needs(&[]);
         // The allocation disproves these errors.
         for error in [POOL_FULL, ADDRESS_TAKEN, NO_NODENAME] {
@@ -159,6 +162,7 @@ fn calico_node_gets_time_to_set_up_a_new_node() {
 
 #[test]
 fn an_old_sandbox_is_the_cause_whatever_the_annotations_say() {
+    let wording = wording!();
     let fixed = holding().with(annotated("ipAddrs", r#"["10.0.0.8"]"#));
     for recorded in [
         json!({}),
@@ -171,19 +175,20 @@ fn an_old_sandbox_is_the_cause_whatever_the_annotations_say() {
             .with(json!({"status": {"phase": "Running"}}));
         let refused = pending.clone().failing("w", &of_calico(ADDRESS_TAKEN));
         for cluster in [&pending, &restarted, &refused] {
-            cluster.waits(2, "an earlier sandbox");
+            cluster.waits(2, "old-sandbox").mentions(&["10.0.0.8"]);
             let found = doctor(cluster);
             let commands = found.needs(&["old-sandbox"]).commands();
             assert_eq!(commands[0], "kubectl delete pod -n ns w");
         }
         // Without Events, it may as well pull its image.
-        doctor(&pending).says("the events of the pod report a failed sandbox");
+        doctor(&pending).worded(&wording);
         doctor(&pending.with(young())).needs(&[]);
     }
 }
 
 #[test]
 fn the_families_of_the_cni_configuration_need_pools() {
+    let wording = wording!();
     let configured = |v6: &str| {
         let ipam = json!({"type": "calico-ipam", "assign_ipv4": "true", "assign_ipv6": v6});
         let config = json!({"plugins": [{"type": "calico", "ipam": ipam}]}).to_string();
@@ -194,15 +199,15 @@ fn the_families_of_the_cni_configuration_need_pools() {
     };
     doctor(&configured("false")).needs(&[]);
     let dual = configured("true");
-    doctor(&dual).needs(&["no-pool"]).says("the next pod");
+    doctor(&dual).needs(&["no-pool"]).affects(&["a"]);
     let by_tigera = json!({"spec": {"clusterType": "k8s,kdd,operator"}});
     doctor(&dual.clone().change("ClusterInformation", by_tigera)).needs(&[]);
 
     let waiting = dual.waiting("w", "a").with(young());
     let waiting = waiting.failing("w", &of_calico(NO_POOL));
-    waiting.waits(2, "IPv6");
+    waiting.waits(2, "no-pool").worded(&wording);
     let found = doctor(&waiting);
-    found.needs(&["no-pool"]).says("assign_ipv6");
-    found.says("add a pool for IPv6");
+    found.needs(&["no-pool"]).mentions(&["assign_ipv6"]);
+    found.suggests(&["--add-pool ipv6-1="]);
     doctor(&waiting.pool("six", "fd00::/120")).needs(&[]);
 }

@@ -1,19 +1,44 @@
 //! What the program says about the dumps of small clusters.
 
+use std::ops::Deref;
+
 use ipam_tests::lab::cluster::Cluster;
 use serde_json::{Value, json};
 
-use crate::support::shell::{NOW, assert_says, dump, name, run};
+use crate::support::printed::Printed;
+use crate::support::shell::{NOW, dump, name, run};
+use crate::support::wording::Wording;
+
+/// The entries of the result of `check`.
+#[derive(Debug)]
+pub struct Findings(Vec<Value>);
+
+impl Findings {
+    /// Records their messages in the golden file of the test.
+    pub fn worded(&self, wording: &Wording) -> &Self {
+        wording.add_field(self, "message");
+        self
+    }
+}
+
+impl Deref for Findings {
+    type Target = [Value];
+
+    fn deref(&self) -> &[Value] {
+        &self.0
+    }
+}
 
 /// Commands on the dump of a cluster.
 pub trait Examined {
     /// Runs a command, and returns the items of its result, its notes and its exit status.
     fn run(&self, command: &[&str]) -> (Vec<Value>, String, i32);
-    /// Asserts the exit status of `check`, and all that it finds: each entry is the start of `kind
-    /// object: message`. Returns the entries of the result.
-    fn finds(&self, status: i32, want: &[&str]) -> Vec<Value>;
-    /// Asserts the exit status of `stuck`, and that it lists one pod, with this text in its reason.
-    fn waits(&self, status: i32, reason: &str);
+    /// Asserts the exit status of `check`, and all that it finds: each entry is `kind object`, or
+    /// only the kind. Returns the entries of the result.
+    fn finds(&self, status: i32, want: &[&str]) -> Findings;
+    /// Asserts the exit status of `stuck`, that it lists one pod, and the kind of the problem that
+    /// `doctor` reports for that pod. Returns the reason that `stuck` gives.
+    fn waits(&self, status: i32, kind: &str) -> Printed;
 }
 
 impl Examined for Cluster {
@@ -27,27 +52,39 @@ impl Examined for Cluster {
     }
 
     #[track_caller]
-    fn finds(&self, status: i32, want: &[&str]) -> Vec<Value> {
+    fn finds(&self, status: i32, want: &[&str]) -> Findings {
         let (items, _, code) = self.run(&["check"]);
-        let line = |item: &Value| {
-            let [kind, object, message] = ["kind", "object", "message"].map(|f| text(&item[f]));
-            format!("{kind} {object}: {message}")
-        };
+        let line = |item: &Value| format!("{} {}", text(&item["kind"]), text(&item["object"]));
         let found: Vec<String> = items.iter().map(line).collect();
         let fits = found
             .iter()
             .zip(want)
-            .all(|(line, want)| line.starts_with(want));
+            .all(|(line, want)| line == want || line.starts_with(&format!("{want} ")));
         assert!(fits && found.len() == want.len(), "{found:#?}");
         assert_eq!(code, status, "{found:#?}");
-        items
+        Findings(items)
     }
 
     #[track_caller]
-    fn waits(&self, status: i32, reason: &str) {
+    fn waits(&self, status: i32, kind: &str) -> Printed {
         let (items, _, code) = self.run(&["stuck"]);
-        let fits = matches!(&items[..], [pod] if text(&pod["reason"]).contains(reason));
-        assert!(fits && code == status, "{reason}: {code}: {items:#?}");
+        assert_eq!((items.len(), code), (1, status), "{items:#?}");
+        let pod = &items[0];
+        let name = json!(format!("{}/{}", text(&pod["namespace"]), text(&pod["pod"])));
+        let (diagnoses, ..) = self.run(&["doctor"]);
+        let problems = diagnoses[0]["problems"].as_array().expect("a list");
+        let is_of_pod = |problem: &Value| {
+            problem["kind"] == kind
+                && problem["examples"]
+                    .as_array()
+                    .expect("a list")
+                    .contains(&name)
+        };
+        assert!(
+            problems.iter().any(is_of_pod),
+            "no {kind} for {name}: {problems:#?}"
+        );
+        Printed(text(&pod["reason"]).into())
     }
 }
 
@@ -78,9 +115,8 @@ pub fn items(cluster: &Cluster, command: &[&str]) -> Vec<Value> {
     result["items"].as_array().expect("a list").clone()
 }
 
-/// Runs a command on the complete dump of a cluster, and applies [`assert_says`] to all it prints.
-#[track_caller]
-pub fn says(cluster: &Cluster, command: &str, parts: &[&str]) {
+/// Runs a command on the complete dump of a cluster, in the wide format.
+pub fn printed(cluster: &Cluster, command: &str) -> Printed {
     let command = Vec::from_iter(command.split(' ').chain(["-o", "wide"]));
     let objects = cluster.complete().0;
     // As in a dump of `collect`, a mark says that a kind without objects has none.
@@ -103,6 +139,5 @@ pub fn says(cluster: &Cluster, command: &str, parts: &[&str]) {
     let list = json!({"apiVersion": "v1", "kind": "List", "items": objects,
         "metadata": {"annotations": {"ipam-operator/objects": counts.join(",")}}});
     let file = ipam_tests::dumps::file(&list.to_string());
-    let (out, notes, _) = run(&[&command[..], &["--from", name(&file), "--now", NOW]].concat());
-    assert_says(&(out + &notes), parts);
+    Printed::by(&[&command[..], &["--from", name(&file), "--now", NOW]].concat())
 }

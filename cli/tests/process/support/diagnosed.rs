@@ -1,9 +1,11 @@
 //! What `doctor` says about the dump of a cluster.
 
 use ipam_tests::lab::cluster::Cluster;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::support::cluster::{Examined as _, text};
+use crate::support::printed::Printed;
+use crate::support::wording::Wording;
 
 /// A diagnosis in JSON.
 pub struct Diagnosed {
@@ -42,11 +44,54 @@ impl Diagnosed {
         commands.collect()
     }
 
-    /// Asserts that the first problem contains a text.
+    /// Asserts the kinds of all problems, including those that need nobody.
     #[track_caller]
-    pub fn says(&self, part: &str) -> &Self {
-        let problem = &self.problems()[0];
-        assert!(problem.to_string().contains(part), "{part}: {problem:#}");
+    pub fn reports(&self, kinds: &[&str]) -> &Self {
+        let found: Vec<&str> = self
+            .problems()
+            .iter()
+            .map(|problem| text(&problem["kind"]))
+            .collect();
+        assert_eq!(found, kinds, "{:#}", self.item);
+        self
+    }
+
+    /// Asserts the objects that the first problem affects.
+    #[track_caller]
+    pub fn affects(&self, names: &[&str]) -> &Self {
+        assert_eq!(
+            self.problems()[0]["examples"],
+            json!(names),
+            "{:#}",
+            self.item
+        );
+        self.affects_count(names.len())
+    }
+
+    /// Asserts the number of objects that the first problem affects.
+    #[track_caller]
+    pub fn affects_count(&self, count: usize) -> &Self {
+        assert_eq!(self.problems()[0]["affected"], count, "{:#}", self.item);
+        self
+    }
+
+    /// Applies [`Printed::suggests`] to the first problem.
+    #[track_caller]
+    pub fn suggests(&self, parts: &[&str]) -> &Self {
+        printed_problem(&self.problems()[0]).suggests(parts);
+        self
+    }
+
+    /// Applies [`Printed::mentions`] to the first problem.
+    #[track_caller]
+    pub fn mentions(&self, identifiers: &[&str]) -> &Self {
+        printed_problem(&self.problems()[0]).mentions(identifiers);
+        self
+    }
+
+    /// Records the first problem in the golden file of the test.
+    pub fn worded(&self, wording: &Wording) -> &Self {
+        printed_problem(&self.problems()[0]).worded(wording);
         self
     }
 
@@ -63,4 +108,26 @@ impl Diagnosed {
     pub fn figures(&self, name: &str) -> &str {
         text(&self.row(name)["message"])
     }
+}
+
+/// Returns the sentences and the commands of a problem, one in each line.
+pub fn printed_problem(problem: &Value) -> Printed {
+    let mut lines = vec![format!(
+        "{}: {}",
+        text(&problem["kind"]),
+        text(&problem["cause"])
+    )];
+    for evidence in problem["evidence"].as_array().expect("a list") {
+        lines.push(format!("  evidence: {}", text(evidence)));
+    }
+    for step in problem["steps"].as_array().expect("a list") {
+        lines.push(format!("  step: {}", text(&step["text"])));
+        if let Some(conditions) = step["makeSure"].as_str() {
+            lines.push(format!("    makeSure: {conditions}"));
+        }
+        if let Some(command) = step["command"].as_str() {
+            lines.push(format!("    {command}"));
+        }
+    }
+    Printed(lines.join("\n"))
 }

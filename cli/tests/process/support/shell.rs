@@ -172,15 +172,3 @@ pub fn without_narrow_notes(session: &str) -> String {
         .filter(|line| !line.contains(NOTE) && !line.contains(OF_THE_PRESENT));
     lines.map(|line| format!("{line}\n")).collect()
 }
-
-/// Asserts that a text has each of these parts, but none of those that begin with `!`.
-#[track_caller]
-pub fn assert_says(text: &str, parts: &[&str]) {
-    let text = words(text);
-    for part in parts {
-        match part.strip_prefix('!') {
-            Some(part) => assert!(!text.contains(part), "{part}: {text}"),
-            None => assert!(text.contains(part), "no {part}: {text}"),
-        }
-    }
-}

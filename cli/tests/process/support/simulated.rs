@@ -1,5 +1,6 @@
 //! What `simulate` and `drain` plan for a cluster.
 
+use std::collections::BTreeSet;
 use std::process::Command;
 
 use ipam_tests::lab::cluster::Cluster;
@@ -7,6 +8,7 @@ use serde_json::{Value, json};
 
 use crate::support::cluster::text;
 use crate::support::diagnosed::Diagnosed;
+use crate::support::printed::Printed;
 use crate::support::shell::{NOW, dump, name, run};
 
 /// Returns the result of a command as JSON, and its exit status.
@@ -64,11 +66,13 @@ impl Simulated {
         }
     }
 
+    /// Asserts that there is a refusal instead of commands, and returns the refusal.
     #[track_caller]
-    pub fn assert_refused(&self, why: &str) {
-        assert!(self.refusal.contains(why), "{}", self.refusal);
+    pub fn refused(&self) -> Printed {
+        assert_ne!(self.refusal, "");
         assert_eq!(self.commands, [""; 0]);
         assert_eq!(self.status, 2);
+        Printed(self.refusal.clone())
     }
 }
 
@@ -80,6 +84,18 @@ pub fn created(command: &str) -> Value {
     serde_json::from_slice(&output.expect("runs").stdout).expect("JSON")
 }
 
+/// Returns the prefix lengths that a text has without an address, such as `/24`.
+pub fn prefix_lengths(text: &str) -> BTreeSet<u8> {
+    text.split_whitespace()
+        .filter_map(|word| {
+            word.strip_prefix('/')?
+                .trim_end_matches([',', '.'])
+                .parse()
+                .ok()
+        })
+        .collect()
+}
+
 /// Returns the pool that a command would create, with the smallest range from `start` that its
 /// step permits.
 pub fn pool_of(cluster: &Cluster, found: &Diagnosed, start: &str) -> Value {
@@ -88,11 +104,10 @@ pub fn pool_of(cluster: &Cluster, found: &Diagnosed, start: &str) -> Value {
         .expect("a list");
     let step = steps.iter().find(|s| s["placeholders"] == json!(["CIDR"]));
     let step = step.unwrap_or_else(|| panic!("{:#}", found.item));
-    let prefix = text(&step["makeSure"])
-        .split_once("unused /")
-        .expect("a prefix")
-        .1;
-    let cidr = format!("{start}/{}", prefix.split(' ').next().expect("a number"));
+    let prefix = prefix_lengths(text(&step["makeSure"]))
+        .pop_first()
+        .expect("a prefix length");
+    let cidr = format!("{start}/{prefix}");
     created(&Simulated::of(cluster, text(&step["command"]), &cidr).commands[0])
 }
 
