@@ -126,6 +126,10 @@ impl<'a> Planner<'a> {
         self.mark_changed_aliases(&mut dirty);
         for cidr in &dirty.removed {
             self.ledger.forget(*cidr);
+            // A block that cannot be decoded may return with its leaks.
+            if !self.view.cache.holds.block(*cidr) {
+                self.ledger.outstanding.remove_block(*cidr);
+            }
         }
         self.ledger.skip_unobserved(self.now);
         let (blocks, nodes) = self.take_due(dirty.blocks, dirty.nodes);

@@ -72,10 +72,15 @@ impl IndexRepair {
         self.findings.keys()
     }
 
+    /// Returns whether a finding is known.
+    pub(crate) fn has(&self, finding: &AnyFinding) -> bool {
+        self.findings.contains_key(finding)
+    }
+
     /// Returns whether a finding is about a handle, and was confirmed before at the same revision.
     pub(crate) fn has_confirmed_handle(&self, finding: &AnyFinding) -> bool {
         let row = finding.subject.as_ref().map(|subject| &subject.row);
-        matches!(row, Some(SubjectRow::Handle(..))) && self.findings.contains_key(finding)
+        matches!(row, Some(SubjectRow::Handle(..))) && self.has(finding)
     }
 
     /// Removes the conflicts at the addresses for which `is_kept` is false.
@@ -92,7 +97,7 @@ impl IndexRepair {
         now: Time,
     ) -> Vec<AnyFinding> {
         found.retain(|finding| address_of(finding).is_some());
-        let new = found.iter().filter(|f| !self.findings.contains_key(f));
+        let new = found.iter().filter(|f| !self.has(f));
         let new = new.cloned().collect();
         self.retain_conflicts(|ip| !ips.contains(&ip));
         self.findings.extend(found.into_iter().map(|f| (f, now)));

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use ipam_accounting::explain::Explanation;
 use ipam_accounting::schedule::Wait;
 use ipam_inspect::explained;
-use ipam_inspect::release_rules::Obstacle;
+use ipam_inspect::release_rules::{AnyLeakState, Obstacle};
 use ipam_objects::text::to_rfc3339;
 use serde_json::{Value, json};
 
@@ -40,11 +40,13 @@ pub fn explain(state: &StateSnapshot<'_>, ip: IpAddr) -> Value {
     let Some(entry) = ledger.leak(block.cidr, slot.ordinal) else {
         return out;
     };
-    out["state"] = state.gauges().state(block, slot, entry).as_str().into();
+    let leak_state = state.gauges().state(block, slot, entry);
+    out["state"] = leak_state.as_str().into();
     out["since"] = to_rfc3339(now.wall(entry.since)).into();
     out["waitsFor"] = waits_for(entry.wait).into();
     // While the node is not ready, the grace period stands still.
     if !matches!(entry.held, Some(Obstacle::NodeNotReady(_)))
+        && leak_state != AnyLeakState::Kept
         && let Some(due) = policy.limits.due(entry.wait, entry.since)
     {
         out["due"] = to_rfc3339(now.wall(due)).into();

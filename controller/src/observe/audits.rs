@@ -161,9 +161,12 @@ fn is_inconsistency(kind: AnyFindingKind) -> bool {
 pub(super) fn conflicts(state: &StateSnapshot<'_>) -> Samples {
     let mut out = Samples::default();
     let index_repair = state.index_repair;
+    let watched = &state.view.conflicts;
+    let is_checked =
+        watched.is_checked() || (index_repair.at.is_some() && !watched.has_unreadable());
     for kind in conflicts::KINDS.map(AnyFindingKind::Basic) {
         let n = index_repair.findings().filter(|f| f.kind == kind).count();
-        if n > 0 || index_repair.at.is_some() || state.view.conflicts.is_checked() {
+        if n > 0 || is_checked {
             let labels = [kind.name(), &kind.severity().to_string()];
             out.count(&series::FINDINGS, &labels, n as u64);
         }

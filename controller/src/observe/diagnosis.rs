@@ -145,6 +145,10 @@ fn gaps(view: &View) -> Vec<Gap> {
     add(missing.pools, "pools", &[Pools, Nodes]);
     add(missing.handles, "handles", &[Conflicts]);
     add(missing.affinities, "block affinities", &[Conflicts]);
+    if view.conflicts.has_unreadable() {
+        let why = "a possible conflict cannot be confirmed, because its objects cannot be read";
+        gaps.push(Gap::new(Conflicts, why.to_owned()));
+    }
     gaps
 }
 

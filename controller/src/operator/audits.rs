@@ -66,8 +66,13 @@ pub(super) enum AuditStep {
     Read(Box<AuditSnapshot>),
     /// The rows, the namespaces and `calico-config` of this cluster were read.
     ReadLive(Box<AuditSnapshot>, NamedPools, Networks, KubeStore),
-    /// These findings still hold after their objects were read again.
-    Confirmed(Vec<AnyFinding>),
+    /// The objects of the findings were read again.
+    Confirmed {
+        /// The findings that this read has confirmed.
+        new: Vec<AnyFinding>,
+        /// The findings that an earlier audit has confirmed.
+        known: Vec<AnyFinding>,
+    },
 }
 
 /// Reads the objects of the findings again, and returns the findings that still hold. `age` is the
@@ -134,11 +139,13 @@ impl Operator {
                     FindingReview::new(&found, cache, snapshot.missing, &self.view.scope());
                 let suspects = Suspects::of_any(found, cache, &snapshot.pools, now.wall);
                 let confirm = confirm_findings(suspects, review, cluster, Duration::ZERO);
-                let step = confirm.map_ok(|new| AuditStep::Confirmed([known, new].concat()));
+                let step = confirm.map_ok(|new| AuditStep::Confirmed { new, known });
                 self.start_audit_step(step, context);
             }
-            Ok(AuditStep::Confirmed(confirmed)) => {
-                self.observe_findings(confirmed, now, &mut context.observer);
+            Ok(AuditStep::Confirmed { new, mut known }) => {
+                // Some may have been repaired during the read.
+                known.retain(|finding| self.index_repair.has_confirmed_handle(finding));
+                self.observe_findings([known, new].concat(), now, &mut context.observer);
             }
             Err((class, error)) => {
                 context.observer.observe_failed_audit(class, &error);
@@ -195,7 +202,15 @@ impl Operator {
         let audited: BTreeSet<IpAddr> = found.iter().filter_map(address_of).collect();
         let is_missed = |f: &&AnyFinding| address_of(f).is_some_and(|ip| !audited.contains(&ip));
         found.extend(self.index_repair.findings().filter(is_missed).cloned());
+        let mut conflicts: Vec<AnyFinding> = found
+            .iter()
+            .filter(|f| address_of(f).is_some() && !self.index_repair.has(f))
+            .cloned()
+            .collect();
         let new = self.index_repair.replace(found, now);
+        // The audit reports the kinds that are new.
+        conflicts.retain(|finding| !new.contains(&finding.kind));
+        observer.observe_conflicts(&conflicts);
         self.audit_backoff = None;
         self.index_repair.schedule(
             self.audit_interval(),

@@ -163,7 +163,7 @@ impl Operator {
             FindingReview::new(&findings, &view.cache, view.missing, &view.scope())
         };
         let pools: Vec<_> = view.pools().cloned().collect();
-        let suspects = Suspects::of_any(sample, &view.cache, &pools, now);
+        let suspects = Suspects::of_settled(sample, &view.cache, &pools, now);
         async move {
             // The candidates have settled, so one read is enough.
             let confirmed = confirm_findings(suspects, review, cluster, SETTLED).await?;
@@ -191,6 +191,7 @@ impl Operator {
                     ReadError::Timeout | ReadError::Thread(_) => ErrorClass::Unavailable,
                 };
                 context.observer.observe_failed_audit(class, &chain(&e));
+                self.view.conflicts.record_failure(&batch, now);
                 self.conflicts.next_review = Some(now + RETRY);
             }
         }

@@ -5,11 +5,12 @@
 //! that become due one after the other cannot evade the limit.
 //!
 //! Once an allowance has been used, every counted release needs the allowance until its backlog has
-//! ended, however the numbers change in between. The backlog ends when none of the
-//! [outstanding](crate::state::outstanding) leaks has ever been due. The releases under the allowance
-//! then leave the window, because a person has judged them. If the allowance also covers the leaks
-//! that are still outstanding, the whole window is emptied.
+//! ended, however the numbers change in between. The backlog consists of the
+//! [outstanding](crate::state::outstanding) leaks that have been due. When it ends, the releases
+//! under the allowance leave the window, because a person has judged them. If the allowance also
+//! covers the leaks that are still outstanding, the whole window is emptied.
 
+use chrono::TimeDelta;
 use ipam_accounting::inventory::{CachedBlock, Slot};
 use ipam_accounting::{Time, judge};
 use ipam_inspect::brake;
@@ -17,11 +18,16 @@ use ipam_inspect::brake;
 use super::{Action, Leaked, Planner};
 use crate::state::brake::{
     Allowance, AllowanceUse, Brake, BrakeState, Counted, ENGAGED_RECHECK, Inherited, Limit,
+    Releases,
 };
 use crate::state::ledger::{LeakEntry, Ledger, Target};
 use crate::state::outstanding::is_proven_in_use;
 use crate::state::tally::Count;
 use crate::state::view::View;
+
+/// Least time for which a kept or uncertain leak stays in the backlog. Without an end, a lasting
+/// opt-out would make every later release need an allowance.
+const MIN_BACKLOG_MEMORY: TimeDelta = TimeDelta::hours(1);
 
 /// Returns whether the circuit breaker counts an allocation.
 pub(crate) fn is_counted_by_brake(view: &View, ledger: &Ledger, slot: &Slot) -> bool {
@@ -57,16 +63,15 @@ impl Planner<'_> {
         if let Some(inherited) = self.ledger.brake.inherited.take() {
             self.inherit_backlog(inherited);
         }
-        if self.policy.writes()
-            && count.due == 0
-            && self.ledger.brake.has_permitted()
-            && !self.ledger.outstanding.has_backlog()
-        {
+        let is_permitted = self.ledger.brake.has_permitted();
+        let has_backlog = is_permitted && self.has_backlog();
+        if self.policy.writes() && count.due == 0 && is_permitted && !has_backlog {
             self.end_permitted_backlog();
         }
+        let window_start = self.now - limit.window;
         let mut counted = Counted {
             due: count.due,
-            released: self.ledger.brake.released_since(self.now - limit.window),
+            released: self.ledger.brake.released_since(window_start, has_backlog),
             total: 0,
         };
         let brake = &self.ledger.brake;
@@ -89,6 +94,16 @@ impl Planner<'_> {
         };
         let held_back = self.releases_beyond(allowed);
         self.drop_actions(&held_back, self.now + ENGAGED_RECHECK);
+    }
+
+    /// Returns whether a leak that has been due is still to be released, or was until recently.
+    fn has_backlog(&self) -> bool {
+        let memory = self.policy.brake.window.max(MIN_BACKLOG_MEMORY);
+        let mut leaks = self.ledger.outstanding.once_due();
+        leaks.any(|(block, ordinal, last_due)| {
+            let entry = self.ledger.leak(block, ordinal);
+            self.now - last_due < memory || entry.is_some_and(|entry| entry.held.is_none())
+        })
     }
 
     /// Forgets the permitted releases, and all others unless a further wave of leaks is coming.
@@ -129,7 +144,7 @@ impl Planner<'_> {
                     }
                 };
                 if may_have_been_due && is_counted_by_brake(self.view, &self.ledger, slot) {
-                    self.ledger.outstanding.mark_due(block.cidr, slot);
+                    self.ledger.outstanding.mark_due(block.cidr, slot, self.now);
                 }
             }
         }
@@ -206,7 +221,7 @@ impl Planner<'_> {
             if !can_be_due(entry) {
                 continue;
             }
-            if wait_ends <= self.now && self.policy.writes() {
+            if wait_ends <= self.now && entry.held.is_none() && self.policy.writes() {
                 backlog.push(slot);
             }
             let due_at = wait_ends.max(settled.unwrap_or(wait_ends));
@@ -218,17 +233,31 @@ impl Planner<'_> {
         }
         let total = block.slots.iter().filter(is_counted).count() as u64;
         for slot in backlog {
-            self.ledger.outstanding.mark_due(block.cidr, slot);
+            self.ledger.outstanding.mark_due(block.cidr, slot, self.now);
         }
         (Count { total, due }, expires)
     }
 }
 
 impl Brake {
-    /// Returns the number of addresses released after `start`, and forgets earlier ones.
-    fn released_since(&mut self, start: Time) -> u64 {
-        self.released.retain(|releases| releases.at > start);
-        self.released.iter().map(|releases| releases.count).sum()
+    /// Returns the number of addresses released after `start`, and forgets earlier ones. Those under
+    /// an allowance stay on record while it has a backlog, which may outlast the window.
+    fn released_since(&mut self, start: Time, has_backlog: bool) -> u64 {
+        let expired = self
+            .released
+            .extract_if(.., |releases| releases.at <= start);
+        let permitted: u64 = expired.map(|releases| releases.permitted).sum();
+        let count = self.released.iter().map(|releases| releases.count).sum();
+        if has_backlog && permitted > 0 {
+            // This entry must not return to the window when its time is rounded for the history.
+            let earlier = Releases {
+                at: start - MIN_BACKLOG_MEMORY,
+                count: permitted,
+                permitted,
+            };
+            self.released.insert(0, earlier);
+        }
+        count
     }
 
     fn has_permitted(&self) -> bool {

@@ -43,8 +43,8 @@ pub(crate) fn address_of(finding: &AnyFinding) -> Option<IpAddr> {
 #[derive(Debug)]
 struct Read {
     at: Time,
-    /// What the cache showed at that time.
-    shown: Vec<AnyFinding>,
+    /// What the cache showed at that time; `None` if the attempt has failed.
+    shown: Option<Vec<AnyFinding>>,
 }
 
 #[derive(Debug, Default)]
@@ -61,7 +61,7 @@ impl Candidate {
         let since = self.since?;
         Some(match &self.last_read {
             None => since + SETTLE,
-            Some(read) if read.shown != shown => read.at + SETTLE,
+            Some(read) if read.shown.as_deref() != Some(shown) => read.at + SETTLE,
             Some(read) => read.at + (read.at - since).min(MAX_PAUSE),
         })
     }
@@ -79,6 +79,7 @@ pub struct Conflicts {
     first_review: Option<Time>,
     /// Whether the candidates of the first review have been decided.
     is_checked: bool,
+    has_unreadable: bool,
 }
 
 /// Returns whether a pod or node reports an allocation that has another owner.
@@ -187,8 +188,12 @@ impl Conflicts {
     pub(crate) fn due(&mut self, shown: &ConflictsByAddress, now: Time) -> Vec<IpAddr> {
         let mut due = Vec::new();
         let mut has_undecided_first = false;
+        self.has_unreadable = false;
         for (ip, candidate) in &self.candidates {
             let findings = shown.get(ip);
+            if let Some(read) = &candidate.last_read {
+                self.has_unreadable |= findings.is_some() && read.shown.is_none();
+            }
             if let Some(findings) = findings
                 && let Some(at) = candidate.next_read(findings)
                 && at <= now
@@ -212,13 +217,32 @@ impl Conflicts {
     pub(crate) fn record_read(&mut self, read: ConflictsByAddress, now: Time) {
         for (ip, shown) in read {
             if let Some(candidate) = self.candidates.get_mut(&ip) {
+                let shown = Some(shown);
                 candidate.last_read = Some(Read { at: now, shown });
             }
         }
     }
 
+    /// Records that the objects of these findings could not be read.
+    pub(crate) fn record_failure(&mut self, batch: &ConflictsByAddress, now: Time) {
+        for ip in batch.keys() {
+            if let Some(candidate) = self.candidates.get_mut(ip) {
+                candidate.last_read = Some(Read {
+                    at: now,
+                    shown: None,
+                });
+            }
+        }
+        self.has_unreadable = true;
+    }
+
+    /// Returns whether the cache shows a conflict whose last read has failed.
+    pub(crate) fn has_unreadable(&self) -> bool {
+        self.has_unreadable
+    }
+
     /// Returns whether the absence of confirmed conflicts means that there are none.
     pub(crate) fn is_checked(&self) -> bool {
-        self.is_checked
+        self.is_checked && !self.has_unreadable
     }
 }

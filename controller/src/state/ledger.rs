@@ -405,7 +405,6 @@ impl Ledger {
     pub fn forget(&mut self, block: IpNet) {
         self.leaks.remove(&block);
         self.backlog.remove_block(block);
-        self.outstanding.remove_block(block);
         self.outdate(block);
         self.empties.remove(&block);
         self.written.remove(&Target::Block(block));

@@ -6,9 +6,9 @@
 
 use std::collections::BTreeMap;
 
-use ipam_accounting::Verdict;
 use ipam_accounting::inventory::Slot;
 use ipam_accounting::judge::InUse;
+use ipam_accounting::{Time, Verdict};
 use ipnet::IpNet;
 
 use crate::state::ledger::SharedMap;
@@ -17,8 +17,8 @@ use crate::state::ledger::SharedMap;
 #[derive(Clone, Copy, Debug)]
 struct OutstandingLeak {
     seq: i64,
-    /// Whether the leak has been due, for this leader or possibly for an earlier one.
-    was_due: bool,
+    /// When the leak was last due, for this leader or possibly for an earlier one.
+    last_due: Option<Time>,
 }
 
 /// The outstanding leaks, by block and ordinal.
@@ -47,7 +47,7 @@ impl Outstanding {
             } else if verdict.leak().is_some() {
                 let new = OutstandingLeak {
                     seq: slot.seq,
-                    was_due: false,
+                    last_due: None,
                 };
                 leaks.insert(slot.ordinal, new);
             }
@@ -57,11 +57,11 @@ impl Outstanding {
         }
     }
 
-    /// Records that an allocation has been due.
-    pub(crate) fn mark_due(&mut self, block: IpNet, slot: &Slot) {
+    /// Records that an allocation is due at `now`.
+    pub(crate) fn mark_due(&mut self, block: IpNet, slot: &Slot, now: Time) {
         let leak = OutstandingLeak {
             seq: slot.seq,
-            was_due: true,
+            last_due: Some(now),
         };
         let leaks = self.by_block.entry(block).or_default();
         leaks.insert(slot.ordinal, leak);
@@ -72,10 +72,13 @@ impl Outstanding {
         self.by_block.remove(&block);
     }
 
-    /// Returns whether an outstanding leak has been due.
-    pub(crate) fn has_backlog(&self) -> bool {
-        let mut leaks = self.by_block.values().flat_map(BTreeMap::values);
-        leaks.any(|leak| leak.was_due)
+    /// Returns the block and the ordinal of each leak that has been due, and when it last was.
+    pub(crate) fn once_due(&self) -> impl Iterator<Item = (IpNet, u16, Time)> {
+        self.by_block.iter().flat_map(|(block, leaks)| {
+            leaks
+                .iter()
+                .filter_map(|(ordinal, leak)| Some((*block, *ordinal, leak.last_due?)))
+        })
     }
 
     /// Returns the block and the ordinal of each outstanding leak.

@@ -150,6 +150,19 @@ impl Suspects {
         let lacks_tunnel = findings
             .iter()
             .any(|f| f.kind == AnyFindingKind::TunnelMissing);
+        Self::of_settled(findings, cache, pools, now).patient(lacks_tunnel || is_busy(cache, now))
+    }
+
+    /// Creates the suspects of findings that a cache has shown for a while, so that it does not
+    /// matter whether the cluster is busy.
+    // Public only for the other crates of this repository.
+    #[doc(hidden)]
+    pub fn of_settled(
+        findings: Vec<AnyFinding>,
+        cache: &Inventory,
+        pools: &[Row<PoolKind>],
+        now: Time,
+    ) -> Self {
         let with_claims = |finding: AnyFinding| {
             let claims = claims(&finding, cache, pools);
             (finding, claims)
@@ -162,7 +175,7 @@ impl Suspects {
             max_by_name: max_reads_by_name(
                 cache.blocks().map(|(_, block)| block.slots.len()).sum(),
             ),
-            is_busy: lacks_tunnel || is_busy(cache, now),
+            is_busy: false,
             now,
             changed: 0,
         }

@@ -114,7 +114,7 @@ async fn a_cluster_without_a_conflict_causes_no_request() {
 async fn reads_back_off_and_a_conflict_ends_without_one() {
     let mut run = Run::new(&conflicts(1, 2), |name| Some(running(name))).await;
     let mut reads = Vec::new();
-    for step in 1..=30 {
+    for step in 1..=32 {
         if !run.after(7).await.is_empty() {
             reads.push(step * 7);
         }
@@ -186,6 +186,6 @@ async fn a_failed_read_is_reported_and_repeated_and_gives_no_all_clear() {
     let mut run = Run::new(&conflicts(1, 2), |_| None).await;
     assert!(!run.after(21).await.is_empty());
     assert_eq!(log.lines("cannot confirm address conflicts").len(), 1);
-    assert!(!run.after(16).await.is_empty());
+    assert!(!run.after(21).await.is_empty());
     assert!(!run.test.operator.view.conflicts.is_checked());
 }

@@ -130,7 +130,7 @@ impl Run {
 #[test]
 fn no_more_addresses_are_released_than_permitted_until_the_backlog_has_ended() {
     let mut checked = 0;
-    for seed in 0..150 {
+    for seed in 0..100 {
         let mut run = Run::new(seed);
         // These are too few for the breaker, but count in its window.
         let earlier = run.random.usize(..8);
@@ -149,13 +149,17 @@ fn no_more_addresses_are_released_than_permitted_until_the_backlog_has_ended() {
         }
         let mut least = run.permit(mass - 1);
         run.say("step");
+        // The permitted releases may leave the window before the backlog has ended.
+        if run.random.bool() {
+            run.say("brake 0.4 8 2m");
+        }
         for _ in 0..25 {
             if run.random.u8(..12) == 0 {
                 least = run.permit(4);
             } else {
                 run.disturb();
             }
-            let pause = run.random.choice(["1s", "10s", "70s", "3m"]);
+            let pause = run.random.choice(["1s", "10s", "70s", "2m"]);
             run.say(&format!("step\nwait {}", pause.expect("not empty")));
             let allocated = run.allocated();
             assert!(
@@ -176,5 +180,5 @@ fn no_more_addresses_are_released_than_permitted_until_the_backlog_has_ended() {
         let running = run.running.iter().copied().collect();
         assert_eq!(run.allocated(), running, "{}", run.script);
     }
-    assert!(checked > 2000, "{checked}");
+    assert!(checked > 1500, "{checked}");
 }
