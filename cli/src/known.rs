@@ -6,7 +6,8 @@ use ipam::model::{Config, PoolKind};
 use ipam::{Row, StoreError};
 use ipam_accounting::Time;
 use ipam_client::networks::readable_networks;
-use ipam_diagnosis::{Facts, Lock, OperatorPresence, Requests, Target};
+use ipam_diagnosis::{Command, Facts, Lock, OperatorPresence, Requests, Step, Target};
+use ipam_inspect::adoption::Reviewed;
 use ipam_inspect::sandboxes::{SandboxFailure, sandbox_failures, sandbox_failures_in_files};
 use ipam_objects::ApiGroup;
 use ipam_objects::requests::add_networks;
@@ -27,6 +28,7 @@ pub(crate) struct Known<'a> {
     lock: Lock,
     operator: OperatorPresence,
     capacity: Option<Capacity>,
+    reviewed: Option<&'a Reviewed>,
     events: Option<Vec<SandboxFailure>>,
 }
 
@@ -45,6 +47,7 @@ impl<'a> Known<'a> {
                 .clone()
                 .unwrap_or_else(|| OperatorPresence::Unknown("it was not looked for".into())),
             capacity: None,
+            reviewed: loaded.reviewed.get(),
             events: None,
         }
     }
@@ -53,13 +56,14 @@ impl<'a> Known<'a> {
     /// unknown.
     ///
     /// # Errors
-    /// The blocks cannot be read.
+    /// The blocks or pods cannot be read.
     pub(crate) fn with_requests(
         self,
         events: Option<Vec<SandboxFailure>>,
     ) -> Result<Self, StoreError> {
         Ok(Self {
             capacity: Some(self.loaded.capacity()?),
+            reviewed: Some(self.loaded.review_unallocated()?),
             events,
             ..self
         })
@@ -81,7 +85,7 @@ impl<'a> Known<'a> {
             lock: &self.lock,
             operator: &self.operator,
             findings: None,
-            reviewed: loaded.reviewed.get(),
+            reviewed: self.reviewed,
             capacity: self.capacity.as_ref(),
             requests: self.capacity.as_ref().map(|_| Requests {
                 dump: &loaded.dump,
@@ -93,6 +97,17 @@ impl<'a> Known<'a> {
 }
 
 impl Loaded {
+    /// Returns steps that let pods get addresses, or a referral to `doctor` in their place. Only the
+    /// list of all pods shows whether a change of the cluster exposes an address that is in use.
+    pub(crate) fn safe_steps(&self, steps: &[Step]) -> Vec<Step> {
+        let mut commands = steps.iter().flat_map(|step| &step.command);
+        if self.is_narrow() && commands.any(Command::needs_cluster) {
+            let text = "get the steps from a command that reads all pods";
+            return vec![Step::ask_doctor(text)];
+        }
+        steps.to_vec()
+    }
+
     /// Returns whether a pod needs a sandbox.
     pub(crate) fn has_waiting_pods(&self) -> bool {
         self.dump.requests.waiting().next().is_some()

@@ -17,6 +17,7 @@ mod not_judged;
 mod read;
 mod scope;
 mod unprotected;
+mod users;
 
 pub(crate) use self::confirm::{basic_findings, note_changed};
 pub use self::connection::ClusterClient;

@@ -28,6 +28,10 @@ pub(crate) struct DiagnosedStep {
     /// Words of the command that a person must replace, such as `CIDR`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub placeholders: Vec<String>,
+    /// Number of the problem's waiting pods that have addresses after this step, according to its
+    /// simulation; missing if the step starts none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub starts_pods: Option<usize>,
 }
 
 impl DiagnosedStep {
@@ -42,6 +46,7 @@ impl DiagnosedStep {
             make_sure: step.joined_conditions(),
             command: command.map(|command| command.line(target)),
             placeholders: command.map(|c| c.placeholders.clone()).unwrap_or_default(),
+            starts_pods: step.starts_pods,
         }
     }
 }

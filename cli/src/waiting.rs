@@ -107,10 +107,14 @@ pub(crate) fn waiting(
 ) -> Result<Vec<StuckPod>, Error> {
     let events = loaded.sandbox_failures_in_files();
     let waiting = find(loaded, now, events, |pod, node, _| select(pod, node))?;
-    let pods = waiting.pods.iter();
-    Ok(pods
-        .map(|pod| StuckPod::new(&waiting, pod, target))
-        .collect())
+    let describe = |pod: &WaitingPod| {
+        let mut stuck = StuckPod::new(&waiting, pod, target);
+        if pod.is_shortage {
+            stuck.remedy = Step::joined(&loaded.safe_steps(waiting.steps(pod)), target);
+        }
+        stuck
+    };
+    Ok(waiting.pods.iter().map(describe).collect())
 }
 
 /// Returns pods for which IPAM has no address, and that could receive this one if it were free.

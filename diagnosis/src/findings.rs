@@ -2,6 +2,7 @@
 //! objects.
 
 mod cause;
+mod overlaps;
 mod reservations;
 mod restarts;
 mod room;
@@ -44,6 +45,8 @@ pub struct Remedies<'a> {
     twins: BTreeSet<&'a str>,
     /// Addresses that are in use without an allocation.
     unallocated: BTreeSet<&'a str>,
+    /// Names of the pools that overlap a pool with another block size.
+    overlapping_pools: BTreeSet<&'a str>,
     /// Whether a pod or tunnel uses the address of a node.
     is_node_hit: bool,
     /// Whether a pod or tunnel uses a cluster IP.
@@ -64,6 +67,7 @@ impl<'a> Remedies<'a> {
             families_without_pool: BTreeSet::new(),
             twins: BTreeSet::new(),
             unallocated: BTreeSet::new(),
+            overlapping_pools: BTreeSet::new(),
             is_node_hit: false,
             is_service_hit: false,
             restarts: OnceCell::new(),
@@ -83,6 +87,9 @@ impl<'a> Remedies<'a> {
                 AnyFindingKind::Basic(FindingKind::NodeAddressUsed) => remedies.is_node_hit = true,
                 AnyFindingKind::Basic(FindingKind::UsedUnallocated) => {
                     remedies.unallocated.extend([name])
+                }
+                AnyFindingKind::PoolsOverlap => {
+                    remedies.overlapping_pools.extend(names_of(finding));
                 }
                 AnyFindingKind::ServiceAddressUsed => remedies.is_service_hit = true,
                 _ => {}
@@ -122,9 +129,13 @@ impl<'a> Remedies<'a> {
     fn problem(&self, cause: &Cause, findings: &[&AnyFinding]) -> Option<Problem> {
         let objects = self.affected(cause, findings);
         let quote = |finding: &&AnyFinding| format!("{}: {}", finding.object, finding.message);
-        // Findings about nodes name the cause, and those about addresses only its symptoms.
+        // Findings about nodes and pairs of pools show the cause, and the others only its symptoms.
         let mut quoted = findings.to_vec();
-        quoted.sort_by_key(|finding| (finding.object.kind != "Node", !is_problem(finding)));
+        quoted.sort_by_key(|finding| {
+            let shows_cause =
+                finding.object.kind == "Node" || finding.kind == AnyFindingKind::PoolsOverlap;
+            (!shows_cause, !is_problem(finding))
+        });
         let mut evidence: Vec<_> = quoted.iter().take(QUOTED).map(quote).collect();
         if matches!(cause, Cause::NodeNetwork { .. } | Cause::NodeBlock) {
             let nat =
@@ -154,9 +165,18 @@ impl<'a> Remedies<'a> {
         let counted = findings
             .iter()
             .filter(|f| counted_kind.is_none_or(|kind| f.kind == kind));
-        let names = counted.map(|finding| finding.object.name.as_str());
+        let names = counted.flat_map(|finding| names_of(finding));
         names.filter(|name| seen.insert(*name)).collect()
     }
+}
+
+/// Returns the name of the object of a finding, and for overlapping pools also the other pool.
+fn names_of(finding: &AnyFinding) -> Vec<&str> {
+    let mut names = vec![finding.object.name.as_str()];
+    if let AnyFindingKind::PoolsOverlap | AnyFindingKind::PoolsShareBlocks = finding.kind {
+        names.extend(finding.pools.iter().map(String::as_str));
+    }
+    names
 }
 
 fn is_problem(finding: &AnyFinding) -> bool {

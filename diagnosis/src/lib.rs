@@ -74,7 +74,7 @@ use self::room::Shortages;
 pub use self::room_advice::RoomAdvice;
 pub use self::step::{Command, Step, Target, changes};
 pub use self::trial::{Refusal, creation_steps, default_pool, model_of};
-pub use self::unprotected::steps_without_restart;
+pub use self::unprotected::{adopt_or_doctor, steps_without_restart};
 pub use self::waiting::{Group, Waiting, WaitingPod};
 
 /// Diagnoses a cluster.

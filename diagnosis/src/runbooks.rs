@@ -7,6 +7,7 @@ pub(crate) const RESTART: &str = "docs/runbooks.md#restarting-pods";
 pub(crate) const VMS: &str = "docs/runbooks.md#virtual-machines";
 pub(crate) const OTHER_PLUGIN: &str = "docs/runbooks.md#pods-of-another-plugin";
 pub(crate) const OVERLAP: &str = "docs/runbooks.md#overlapping-blocks";
+pub(crate) const OVERLAPPING_POOLS: &str = "docs/runbooks.md#overlapping-pools";
 pub(crate) const NODE_NAME: &str = "docs/runbooks.md#unknown-node-names";
 pub(crate) const LOW_ROOM: &str = "docs/runbooks.md#ipamnodeslowonroom";
 pub(crate) const KEPT_BLOCKS: &str = "docs/runbooks.md#blocks-of-replaced-nodes";

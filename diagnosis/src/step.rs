@@ -22,6 +22,9 @@ pub struct Step {
     /// What it achieves, as a clause that follows "this".
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub effect: Option<String>,
+    /// Number of waiting pods that get their addresses after this step, according to its simulation.
+    #[serde(skip)]
+    pub starts_pods: Option<usize>,
     /// The command that does it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub command: Option<Command>,
@@ -34,6 +37,7 @@ impl Step {
             text: text.into(),
             conditions: Vec::new(),
             effect: None,
+            starts_pods: None,
             command: None,
         }
     }

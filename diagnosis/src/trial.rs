@@ -36,7 +36,7 @@ use std::net::IpAddr;
 use std::rc::Rc;
 
 use ipam::Row;
-use ipam::audit::AnyFindingKind;
+use ipam::audit::{AnyFindingKind, audit_pools};
 use ipam::model::PoolKind;
 use ipnet::IpNet;
 
@@ -204,7 +204,6 @@ impl<'a> Trial<'a> {
 
     /// Keeps a new pod from getting any address that is in use; `None` if no steps achieve that.
     pub(crate) fn protect_all(&mut self) -> Option<Vec<Step>> {
-        let mut findings = self.facts().findings.into_iter().flatten();
         let mut users = self.endangered();
         // The status of a pod that waits for a new sandbox still has the address of its last one.
         let cache = self.facts().cache;
@@ -222,8 +221,11 @@ impl<'a> Trial<'a> {
         let to_reserve = users
             .values()
             .filter(|user| !matches!(user.protection, Protection::Adoption(_)));
+        let findings = audit_pools(self.subject.capacity, cache, self.facts().scope);
         if to_reserve.count() > MOST_RESERVED
-            || findings.any(|f| f.kind == AnyFindingKind::BlockSizeMismatch)
+            || findings
+                .iter()
+                .any(|f| f.kind == AnyFindingKind::BlockSizeMismatch)
         {
             return None;
         }

@@ -8,7 +8,7 @@ use ipam_inspect::adoption::{Case, Unadoptable, case_of_finding};
 use ipnet::IpNet;
 
 use crate::trial::{Harm, Trial, check_reservation, despite};
-use crate::{Affected, Area, Facts, Problem, ProblemKind, Severity, Step, changes};
+use crate::{Affected, Area, Command, Facts, Problem, ProblemKind, Severity, Step, changes};
 
 /// Returns the problem, if the findings show it. `protect` returns the steps for its cases,
 /// and is given the cost of their adoption.
@@ -107,7 +107,28 @@ fn cases(facts: &Facts<'_>, ips: impl Iterator<Item = IpAddr>) -> Vec<Case> {
 pub(crate) fn adoption(cases: &[Case], cost: Option<&Harm>) -> Option<Step> {
     let text = "allocate the addresses to their users again, before any pod is restarted";
     let helps = cases.is_empty() || cases.iter().any(|case| case.obstacle.is_none());
-    helps.then(|| Step::run(despite(text, cost), changes::adopt()))
+    let mut adoptable = cases.iter().filter(|case| case.obstacle.is_none());
+    helps.then(|| adoption_step(despite(text, cost), adoptable.all(Case::are_pods_read)))
+}
+
+/// Returns the step that runs `adopt`, if the pods were read. Otherwise `adopt` may refuse an address
+/// that a later step exposes, so the step refers to `doctor`.
+pub(crate) fn adoption_step(text: String, are_pods_read: bool) -> Step {
+    if are_pods_read {
+        Step::run(text, changes::adopt())
+    } else {
+        Step::ask_doctor("first follow the steps for the addresses in use without an allocation")
+    }
+}
+
+/// Returns `adopt` if it is known to protect all of these addresses, and otherwise `doctor`.
+pub fn adopt_or_doctor(cases: &[Case]) -> Command {
+    let is_adoptable = |case: &Case| case.obstacle.is_none() && case.are_pods_read();
+    if cases.iter().all(is_adoptable) {
+        changes::adopt()
+    } else {
+        Command::ipamctl("doctor")
+    }
 }
 
 /// Returns the steps for the cases that neither an adoption nor a restart ends.

@@ -13,6 +13,7 @@ mod handle_ids;
 mod handles;
 mod hosts;
 mod nodes;
+mod overlaps;
 mod pods;
 mod pools;
 mod read;
@@ -21,6 +22,7 @@ pub(crate) mod scope;
 mod services;
 mod unclear;
 mod used;
+mod users;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,9 +36,13 @@ pub use self::finding::{Finding, FindingKind, FindingSubject, ObjectName, Severi
 #[doc(hidden)]
 pub use self::hosts::is_joining;
 pub use self::nodes::{Installation, TunnelPools};
+#[doc(hidden)]
+pub use self::overlaps::contested_range;
 pub use self::read::AuditSnapshot;
 pub use self::scope::{IpamScope, OtherIpam};
 pub use self::unclear::MissingKinds;
+#[doc(hidden)]
+pub use self::users::{AddressUser, AddressUsers};
 use crate::block::released_ahead;
 use crate::capacity::Capacity;
 use crate::clock::Time;
@@ -98,14 +104,14 @@ pub fn audit_all(
         installation,
     ));
     all.extend(pools::families_without_pool(snapshot, cluster, &scope));
-    let capacity = &snapshot.capacity;
     all.extend(pools::pool_findings(
         &snapshot.pools,
-        capacity,
+        &snapshot.capacity,
         cluster,
         &scope,
     ));
-    all.extend(services::used_cluster_ips(snapshot, cluster));
+    let users = AddressUsers::new(cluster, &scope);
+    all.extend(services::used_cluster_ips(snapshot, cluster, &users));
     all.into_iter().collect()
 }
 

@@ -13,7 +13,7 @@ use std::net::IpAddr;
 
 use clap::Args;
 use ipam_accounting::Time;
-use ipam_inspect::Kinds;
+use ipam_inspect::{EVERY_SERVICE, Kinds};
 use ipam_objects::text::namespace_name;
 
 pub(crate) use self::address::ExplainedAddress;
@@ -130,6 +130,7 @@ fn explain_addresses(
         limits,
         now,
         outlook: operator.map(|o| Outlook::new(loaded, o, limits, now)),
+        users: &loaded.users_of(ips.iter().copied())?,
         unallocated: &loaded.steps_by_address(&unallocated, now)?,
         target: &args.common.opt_outs.target(&args.common.source),
     };
@@ -183,7 +184,7 @@ fn load(args: &ExplainArgs, name: &TargetName<'_>) -> Result<Loaded, Error> {
         judging: &args.common.judging,
     });
     let read = Read {
-        kinds: Kinds::VERDICTS,
+        kinds: Kinds::VERDICTS.with(EVERY_SERVICE),
         about: question.as_ref().map_or(About::Everything, About::One),
         order: Order::Any,
         leaks: Leaks::Confirmed,

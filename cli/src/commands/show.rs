@@ -118,6 +118,9 @@ fn address_view(args: &ShowArgs, loaded: &Loaded, ip: IpAddr) -> Result<String, 
     let mut found = assignment(loaded, ip);
     let mut steps = Vec::new();
     if !found.used_by.is_empty() {
+        let users = loaded.users_of(std::iter::once(ip))?;
+        let users: Vec<String> = users.values().flatten().map(ToString::to_string).collect();
+        found.used_by.retain(|reporter| users.contains(reporter));
         let cases = loaded.unallocated_among(|case| case.ip == ip)?;
         let mut by_address = loaded.steps_by_address(&cases, args.common.now())?;
         steps = by_address.remove(&ip).unwrap_or_default();

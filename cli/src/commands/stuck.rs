@@ -7,7 +7,7 @@ use ipam_accounting::facts::STARTING_SECONDS;
 use ipam_accounting::inventory::Trust;
 use ipam_accounting::plural::quantity;
 use ipam_diagnosis::{Target, Waiting, WaitingPod};
-use ipam_inspect::Kinds;
+use ipam_inspect::{EVERY_SERVICE, Kinds};
 
 use crate::Error;
 use crate::args::{CommonArgs, NamespaceArgs};
@@ -129,7 +129,8 @@ impl Listing<'_> {
 /// The objects or events cannot be read.
 pub(crate) fn run(args: &StuckArgs) -> Result<CommandResult, Error> {
     let requesters = Kinds::PODS.with(Kinds::NODES).with(Kinds::NAMESPACES);
-    let kinds = OF_ASSIGNMENTS.with(requesters);
+    // No step may let a pod get the address of a Service.
+    let kinds = OF_ASSIGNMENTS.with(requesters).with(EVERY_SERVICE);
     let read = Read {
         kinds,
         about: About::Everything,

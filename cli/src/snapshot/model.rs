@@ -71,6 +71,8 @@ pub struct Loaded {
     pub(super) audited: OnceLock<Capacity>,
     /// What the first audit has found out about free addresses in use.
     pub(crate) reviewed: OnceLock<Reviewed>,
+    /// The result of [`Self::review_unallocated`].
+    pub(super) reviewed_unallocated: OnceLock<Reviewed>,
     pub(crate) may_unlock: OnceLock<Unlock>,
     pub(crate) by_name: ByName,
     /// Whether the pods that the list lacks are known to be gone.
@@ -96,6 +98,7 @@ impl Loaded {
             capabilities: OnceLock::new(),
             audited: OnceLock::new(),
             reviewed: OnceLock::new(),
+            reviewed_unallocated: OnceLock::new(),
             may_unlock: OnceLock::new(),
             by_name: ByName::default(),
             pod_access: PodAccess::default(),

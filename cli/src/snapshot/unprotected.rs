@@ -9,7 +9,7 @@ use ipam::audit::{AnyFinding, AnyFindingKind, FindingKind, ObjectName};
 use ipam_accounting::Time;
 use ipam_accounting::facts::NodeId;
 use ipam_accounting::plural::quantity;
-use ipam_diagnosis::{Affected, Command, Remedies, Step, Target, changes};
+use ipam_diagnosis::{Affected, Remedies, Step, Target, adopt_or_doctor};
 use ipam_inspect::adoption::{self, Case, Survey, Unadoptable, User};
 
 use super::Loaded;
@@ -236,13 +236,7 @@ impl Loaded {
         }
         let count = quantity(cases.len(), "address is", "addresses are");
         let named = Affected::of(cases.iter().map(|case| case.ip)).phrase(3);
-        let can_adopt = cases.iter().any(|case| case.obstacle.is_none());
-        let remedy = if can_adopt {
-            changes::adopt()
-        } else {
-            Command::ipamctl("doctor")
-        };
-        let remedy = remedy.line(target);
+        let remedy = adopt_or_doctor(cases).line(target);
         Some(format!(
             "Warning: {count} in use without an allocation ({named}). IPAM counts such an address \
              as free, and may give it to another pod: run `{remedy}`."

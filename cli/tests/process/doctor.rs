@@ -6,6 +6,7 @@ mod following;
 mod gaps;
 mod leak_advice;
 mod operator_state;
+mod overlaps;
 mod random_clusters;
 mod restarts;
 mod room;
@@ -13,6 +14,7 @@ mod rows;
 mod screen;
 mod setups;
 mod tried_steps;
+mod users;
 mod withdrawn;
 
 use ipam_tests::lab::cluster::{Cluster, annotated};

@@ -127,6 +127,7 @@ fn harmful_pools(
     let mut findings = audit_pools(after, input.facts.cache, input.facts.scope);
     // A pool that cannot assign addresses does no harm, and shows as a lack of room.
     findings.retain(|f| f.kind != AnyFindingKind::Basic(FindingKind::PoolUnusable));
+    findings.retain(|f| f.kind != AnyFindingKind::PoolsShareBlocks);
     findings.retain(|f| successors.iter().any(|p| p.name == f.object.name));
     findings
 }

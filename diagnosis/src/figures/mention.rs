@@ -37,6 +37,8 @@ impl ProblemKind {
             Self::StrictAffinityRequired => Mention::Text("Windows nodes need strict affinity"),
             Self::RequestsRefused => Mention::Text("requests for addresses are refused"),
             Self::AssignerUnknown
+            | Self::PoolsOverlap
+            | Self::PoolsShareBlocks
             | Self::BlockSizeMismatch
             | Self::PoolContainsNodes
             | Self::PoolContainsServices

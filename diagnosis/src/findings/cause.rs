@@ -3,7 +3,9 @@
 use std::net::IpAddr;
 
 use ipam::audit::{AnyFinding, AnyFindingKind, FindingKind};
+use ipam::model::BlockKind;
 use ipam::pools::Family;
+use ipam::store::Kind as _;
 use ipam_accounting::Evidence as _;
 use ipam_accounting::facts::Lookup;
 
@@ -17,6 +19,8 @@ pub(super) enum Cause {
     AssignerUnknown,
     /// Comes before every restart, which may hand out one of these addresses.
     Unallocated,
+    /// Two enabled pools would create blocks over each other's.
+    PoolsOverlap,
     /// A pool would create blocks over existing ones, also for a restarted pod.
     BlockSize,
     /// Somebody uses an address that belongs to another.
@@ -42,6 +46,8 @@ pub(super) enum Cause {
     TunnelMissing,
     /// A block has the address of a node, and no reservation can change that.
     NodeBlock,
+    /// The same for a block whose pool was deleted.
+    NodeBlockWithoutPool,
     OtherPlugin,
     DeletingPool(String),
     /// Pods use a pool that is disabled.
@@ -61,6 +67,7 @@ pub(super) enum Cause {
     ServiceGone,
     NodeNotReady,
     Borrowing(Family),
+    PoolsShareBlocks,
     EmptyBlock,
     ReservedAllocated,
     OtherIpam,
@@ -96,6 +103,15 @@ impl Remedies<'_> {
             }
             NodeNotReady => Cause::NodeNotReady,
             NodeBorrows => Cause::Borrowing(family(finding)),
+            PoolsOverlap => Cause::PoolsOverlap,
+            PoolsShareBlocks => Cause::PoolsShareBlocks,
+            BlockSizeMismatch
+                if self
+                    .overlapping_pools
+                    .contains(finding.object.name.as_str()) =>
+            {
+                Cause::PoolsOverlap
+            }
             BlockSizeMismatch => Cause::BlockSize,
             _ => Cause::Unknown,
         }
@@ -138,6 +154,9 @@ impl Remedies<'_> {
             }
             UsedUnreserved => Cause::Unreserved,
             NodeAddressUsed => Cause::NodeNetwork { is_hit: true },
+            PoolContainsNodes if finding.object.kind == BlockKind::NAME => {
+                Cause::NodeBlockWithoutPool
+            }
             PoolContainsNodes if self.open_node_blocks().is_empty() => Cause::NodeBlock,
             PoolContainsNodes => Cause::NodeNetwork {
                 is_hit: self.is_node_hit,

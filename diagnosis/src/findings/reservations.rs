@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use ipam::audit::AnyFinding;
+use ipam::audit::{AddressUser, AddressUsers, AnyFinding};
 use ipam::pools::{Enabled, Use, block_for, enabled, pool_for};
 use ipam_accounting::facts::HostFacts;
 use ipam_inspect::adoption::case_of;
@@ -48,7 +48,7 @@ impl Remedies<'_> {
         steps
     }
 
-    fn enabled_pools(&self) -> Vec<Enabled> {
+    pub(super) fn enabled_pools(&self) -> Vec<Enabled> {
         FAMILIES
             .map(|family| enabled(self.facts.pools, family))
             .concat()
@@ -67,7 +67,7 @@ impl Remedies<'_> {
         nodes.map(|node| &node.host).filter(|host| !host.is_virtual)
     }
 
-    fn is_reserved(&self, net: IpNet) -> bool {
+    pub(super) fn is_reserved(&self, net: IpNet) -> bool {
         self.facts
             .capacity
             .is_some_and(|capacity| capacity.is_all_reserved(net))
@@ -170,23 +170,23 @@ impl Remedies<'_> {
         steps
     }
 
-    /// Reserves the present addresses of Services. No object that is read has the Service CIDR.
-    pub(super) fn reserve_network_of_services(&self, findings: &[&AnyFinding]) -> Vec<Step> {
+    /// Returns the cluster IPs, and the addresses of load balancers that pods could get.
+    fn service_addresses(&self) -> Vec<IpAddr> {
         let pools = self.pools_of_nodes();
-        let cache = self.facts.cache;
-        let is_of_other_provider = |ip: &&IpAddr| {
-            pool_for(**ip, &pools).is_some()
-                && cache
-                    .allocations_at(**ip)
-                    .all(|(_, _, slot)| cache.service_text(slot).is_none())
-        };
-        let ips = cache.services().iter().flat_map(|(_, service)| {
-            service
-                .cluster_ips
-                .iter()
-                .chain(service.ingress.iter().filter(is_of_other_provider))
-        });
-        let exposed = self.unreserved(ips.copied());
+        AddressUsers::new(self.facts.cache, self.facts.scope)
+            .external()
+            .filter(|(ip, user)| match user {
+                AddressUser::ClusterIp(_) => true,
+                AddressUser::LoadBalancer(_) => pool_for(*ip, &pools).is_some(),
+                AddressUser::Pod(_) | AddressUser::Tunnel(_) | AddressUser::Node(_) => false,
+            })
+            .map(|(ip, _)| ip)
+            .collect()
+    }
+
+    /// Reserves the present addresses of Services. No object that is read has their ranges.
+    pub(super) fn reserve_network_of_services(&self, findings: &[&AnyFinding]) -> Vec<Step> {
+        let exposed = self.unreserved(self.service_addresses().into_iter());
         let mut steps = match exposed.len() {
             0 => return self.vacate(findings),
             1..=MOST_RESERVED => self.reserve(
@@ -199,15 +199,10 @@ impl Remedies<'_> {
         steps
     }
 
-    /// Returns the note on pools in which only the present cluster IPs are reserved.
+    /// Returns the note on pools in which only the present addresses of Services are reserved.
     pub(super) fn pools_in_service_cidr(&self) -> Option<Problem> {
         let pools = self.pools_of_nodes();
-        let ips = self
-            .facts
-            .cache
-            .services()
-            .iter()
-            .flat_map(|(_, service)| service.cluster_ips.iter().copied());
+        let ips = self.service_addresses().into_iter();
         let shared = BTreeSet::from_iter(ips.filter_map(|ip| {
             let pool = pool_for(ip, &pools)?;
             let is_alone =
@@ -239,7 +234,7 @@ impl Remedies<'_> {
 
 fn separate_from_services() -> Step {
     Step::see(
-        "separate the pool from the Service CIDR",
+        "separate the pool from the range of the Services or load balancers",
         runbooks::OTHER_NETWORK,
     )
 }

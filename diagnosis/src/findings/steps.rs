@@ -12,8 +12,8 @@ use super::cause::{Cause, address};
 use crate::calico_node::restart_calico;
 use crate::restarts::Restart;
 use crate::room::require_strict_affinity;
-use crate::step::{MOST_COMMANDS, first_steps};
-use crate::trial::{Change, Trial, edit_pool};
+use crate::step::first_steps;
+use crate::trial::{Trial, edit_pool};
 use crate::{Affected, Command, Lock, OperatorPresence, Step, changes, runbooks};
 
 /// Maximum number of addresses in one command.
@@ -47,7 +47,20 @@ impl Remedies<'_> {
             Cause::Unallocated => {
                 self.protect(&crate::unprotected::cases_of(&self.facts, findings))
             }
-            Cause::BlockSize => self.close_pools(names(findings)),
+            Cause::PoolsOverlap => {
+                // The findings of this cause may be only the symptoms of the overlap.
+                let all: Vec<_> = self.facts.findings.unwrap_or_default().iter().collect();
+                let all = [findings, &all].concat();
+                self.disable_overlapping(&names(&of_kind(&all, AnyFindingKind::PoolsOverlap)))
+            }
+            Cause::PoolsShareBlocks => vec![Step::see(
+                format!(
+                    "to end the overlap, which is not urgent, replace {}",
+                    Affected::of(names(findings)).phrase(3)
+                ),
+                runbooks::OVERLAPPING_POOLS,
+            )],
+            Cause::BlockSize => self.avoid_other_blocks(&names(findings)),
             Cause::Unreserved => self.reserve_addresses(findings),
             Cause::NodeNetwork { .. } => self.reserve_network_of_nodes(findings),
             Cause::ServiceNetwork { .. } => self.reserve_network_of_services(findings),
@@ -57,6 +70,10 @@ impl Remedies<'_> {
             )],
             Cause::NodeBlock => vec![Step::see(
                 "drain the pool, or get rid of the block",
+                runbooks::OTHER_NETWORK,
+            )],
+            Cause::NodeBlockWithoutPool => vec![Step::see(
+                "let the operator release the block once it is empty",
                 runbooks::OTHER_NETWORK,
             )],
             Cause::UnreservedOnForeignNode => self.finish_migration(findings),
@@ -146,27 +163,6 @@ impl Remedies<'_> {
             _ => text.into(),
         };
         Step::run(text, changes::repair()).with_effect("waits 15 minutes for its second read")
-    }
-
-    /// Returns the steps that take pools out of service, because their block size cannot change.
-    fn close_pools(&self, pools: BTreeSet<&str>) -> Vec<Step> {
-        let Some(mut trial) = self.trial.clone() else {
-            return Trial::ask_doctor();
-        };
-        let mut steps = Vec::new();
-        for pool in pools.into_iter().take(MOST_COMMANDS) {
-            if !self.facts.is_closed(pool) {
-                let change = Change::Disable {
-                    pool: pool.into(),
-                    successor: None,
-                };
-                let achieves = "keeps it from creating blocks over the existing ones";
-                steps.extend(trial.advise(change, achieves));
-            }
-            let drain = Command::ipamctl("drain").value(pool);
-            steps.push(Step::run("see how to move the pods out of the pool", drain));
-        }
-        steps
     }
 
     /// The files of a node are unknown, so only a person can give Calico precedence there.

@@ -37,6 +37,20 @@ fn wording(cause: &Cause) -> Option<Wording> {
         | Cause::ReservedAllocated
         | Cause::OtherIpam
         | Cause::Unknown => return None,
+        Cause::PoolsOverlap => wording!(
+            PoolsOverlap,
+            Conflicts,
+            Conflict,
+            "pool overlaps a pool with another block size, so an address can be assigned twice",
+            "pools overlap and have different block sizes, so an address can be assigned twice"
+        ),
+        Cause::PoolsShareBlocks => wording!(
+            PoolsShareBlocks,
+            Pools,
+            Bookkeeping,
+            "pool overlaps another pool, and shares its blocks",
+            "pools overlap, and share their blocks"
+        ),
         Cause::BlockSize => wording!(
             BlockSizeMismatch,
             Conflicts,
@@ -71,6 +85,13 @@ fn wording(cause: &Cause) -> Option<Wording> {
             Risk,
             "pool has a block whose route covers the address of a node",
             "pools have blocks whose routes cover addresses of nodes"
+        ),
+        Cause::NodeBlockWithoutPool => wording!(
+            BlockContainsNodes,
+            Pools,
+            Risk,
+            "block of a deleted pool still has a route that covers the address of a node",
+            "blocks of deleted pools still have routes that cover addresses of nodes"
         ),
         Cause::DeletingPool(_) => wording!(
             DeletingPool,
@@ -256,9 +277,11 @@ impl Remedies<'_> {
         let wording = wording(cause)?;
         let needs_person = match cause {
             Cause::Index => !self.is_repaired_by_operator(),
-            Cause::IndexKept | Cause::NodeNotReady | Cause::Borrowing(_) | Cause::EmptyBlock => {
-                false
-            }
+            Cause::IndexKept
+            | Cause::PoolsShareBlocks
+            | Cause::NodeNotReady
+            | Cause::Borrowing(_)
+            | Cause::EmptyBlock => false,
             _ => true,
         };
         let text = quantity(count, wording.one, wording.many);

@@ -34,6 +34,10 @@ problem_kinds! {
     AssignerUnknown = "assigner-unknown",
     /// Addresses are in use without an allocation.
     UsedUnallocated = "used-unallocated",
+    /// Two enabled pools overlap, and have different block sizes.
+    PoolsOverlap = "pools-overlap",
+    /// Two enabled pools overlap, and have the same block size.
+    PoolsShareBlocks = "pools-share-blocks",
     /// A pool contains blocks of another size.
     BlockSizeMismatch = "block-size-mismatch",
     /// A pool overlaps the network of the nodes.
@@ -52,7 +56,8 @@ problem_kinds! {
     BlocksOverlap = "blocks-overlap",
     /// The route of a block covers the address of a node.
     BlockContainsNodes = "block-contains-nodes",
-    /// A pool overlaps the Service CIDR, and only the present cluster IPs are reserved.
+    /// A pool overlaps the range of Services or load balancers, and only their present addresses are
+    /// reserved.
     PoolInServiceCidr = "pool-in-service-cidr",
 
     // Pools and their capacity.
@@ -197,7 +202,7 @@ impl ProblemKind {
         match self {
             Self::AssignerUnknown => Role::Protection { rank: 0 },
             Self::UsedUnallocated => Role::Protection { rank: 1 },
-            Self::BlockSizeMismatch => Role::Protection { rank: 2 },
+            Self::PoolsOverlap | Self::BlockSizeMismatch => Role::Protection { rank: 2 },
             Self::PoolContainsNodes => Role::Protection { rank: 3 },
             Self::PoolContainsServices => Role::Protection { rank: 4 },
             Self::NodeAddressUsed => Role::Protection { rank: 5 },
@@ -207,6 +212,7 @@ impl ProblemKind {
             Self::TunnelMissing => Role::BlocksCalicoNode { rank: 2 },
             Self::SharedAddress
             | Self::UsedUnreserved
+            | Self::PoolsShareBlocks
             | Self::BlocksOverlap
             | Self::BlockContainsNodes
             | Self::PoolInServiceCidr

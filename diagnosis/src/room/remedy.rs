@@ -302,10 +302,9 @@ impl<'a> Planner<'a> {
             if stage.recreates_pool() {
                 self.started = None;
             }
-            let achieves = self
-                .achievement(&stage.draft, number == count)
-                .clause(self.facts.can_simulate());
-            let steps = match &stage.measure {
+            let achievement = self.achievement(&stage.draft, number == count);
+            let achieves = achievement.clause(self.facts.can_simulate());
+            let mut steps = match &stage.measure {
                 Measure::Release(_) => stage.ending_with(wording::release_leaks(
                     self.forecast,
                     self.unused.leaks.len(),
@@ -314,6 +313,11 @@ impl<'a> Planner<'a> {
                 )),
                 _ => stage.steps(&achieves),
             };
+            if let Achievement::StartsPods { started, .. } = achievement
+                && let Some(last) = steps.last_mut()
+            {
+                last.starts_pods = Some(started);
+            }
             self.plan.steps.extend(steps);
             self.draft = stage.draft;
         }

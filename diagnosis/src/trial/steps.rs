@@ -8,6 +8,7 @@ use ipnet::IpNet;
 
 use super::{Change, Harm, Setting, Trial};
 use crate::machines::stranded_machines;
+use crate::unprotected::adoption_step;
 use crate::{Affected, Command, Facts, Step, changes};
 
 /// Where the Tigera operator has its list of pools.
@@ -113,7 +114,10 @@ impl Trial<'_> {
             Change::Cool | Change::Release(_) | Change::FreeBlocks(_) => Vec::new(),
             Change::Adopt => {
                 let text = "allocate the addresses that are in use, but count as free";
-                vec![Step::run(despite(text, cost), changes::adopt())]
+                vec![adoption_step(
+                    despite(text, cost),
+                    self.subject.are_pods_read(),
+                )]
             }
             Change::AddPool(pool) => vec![pool.step(facts)],
             Change::Enable(pool) => {

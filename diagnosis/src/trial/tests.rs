@@ -4,14 +4,16 @@ mod checks;
 mod wording;
 
 use futures::executor::block_on;
-use ipam::audit::{AnyFinding, AnyFindingKind, FindingKind, IpamScope, ObjectName};
+use ipam::audit::{AddressUsers, AnyFinding, AnyFindingKind, FindingKind, IpamScope, ObjectName};
 use ipam::capacity::Capacity;
 use ipam::model::{Config, ConfigKind};
 use ipam::pools::Family;
 use ipam::{Inventory, Time};
 use ipam_dump::{Dump, Loader};
+use ipam_inspect::adoption::Reviewed;
 use ipam_inspect::opt_outs::{ActiveOptOuts, OptOutAnnotations, OptOuts};
 use ipam_lab::cluster::Cluster;
+use ipam_objects::facts::CoreObject;
 use ipam_objects::networks::Networks;
 use ipam_objects::requests::add_networks;
 use ipam_objects::{ApiGroup, Update};
@@ -168,6 +170,15 @@ trait Tried {
         let capacity = block_on(Capacity::read(&dump.store, Vec::new())).expect("read");
         let annotations = OptOutAnnotations::default();
         let configured = OptOuts::default();
+        let scope = IpamScope::default();
+        let pods = cluster.0.iter().filter(|object| object["kind"] == "Pod");
+        let pods: Vec<CoreObject> = pods
+            .map(|pod| serde_json::from_value(pod.clone()).expect("decodes"))
+            .collect();
+        let users = AddressUsers::new(&cache, &scope);
+        let mut reviewed = Reviewed::default();
+        block_on(reviewed.include(&dump.store, &pods, &cache, &scope, users.unallocated()))
+            .expect("read");
         test(Facts {
             cache: &cache,
             now: NOW,
@@ -176,12 +187,12 @@ trait Tried {
             calico: &dump.capabilities(),
             calico_controller: None,
             group: ApiGroup::V1,
-            scope: &IpamScope::default(),
+            scope: &scope,
             opt_outs: ActiveOptOuts::new(&cache, &annotations, &configured),
             lock: &Lock::Open,
             operator: &OperatorPresence::Absent,
             findings: Some(&findings),
-            reviewed: None,
+            reviewed: Some(&reviewed),
             capacity: Some(&capacity.with_config(config.clone())),
             requests: Some(Requests {
                 dump: &dump,

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use ipam::adopt::Adoption;
-use ipam::audit::FindingKind;
+use ipam::audit::{AddressUser, AddressUsers, FindingKind};
 use ipam::capacity::Capacity;
 use ipam::pools::Family;
 use ipam::selector::Labels;
@@ -39,6 +39,8 @@ pub(crate) struct User {
     pub name: String,
     pub protection: Protection,
     pub is_node: bool,
+    /// Whether the protection is an adoption that only the cache predicts.
+    is_unconfirmed: bool,
 }
 
 impl User {
@@ -67,12 +69,20 @@ impl<'a> Subject<'a> {
         }
     }
 
+    fn users(&self) -> &BTreeMap<IpAddr, User> {
+        self.users.get_or_init(|| users(&self.facts))
+    }
+
+    /// Returns whether all pods were read whose addresses the simulation adopts.
+    pub(super) fn are_pods_read(&self) -> bool {
+        !self.users().values().any(|user| user.is_unconfirmed)
+    }
+
     /// Returns the users of addresses in these ranges.
     pub(super) fn users_in(&self, nets: &[IpNet]) -> BTreeMap<IpAddr, &User> {
         let mut found = BTreeMap::new();
         for net in nets {
-            let all = self.users.get_or_init(|| users(&self.facts));
-            let within = all.range(net.network()..=net.broadcast());
+            let within = self.users().range(net.network()..=net.broadcast());
             found.extend(within.map(|(ip, user)| (*ip, user)));
         }
         found
@@ -112,45 +122,19 @@ impl<'a> Subject<'a> {
 }
 
 fn users(facts: &Facts<'_>) -> BTreeMap<IpAddr, User> {
-    let cache = facts.cache;
-    let of_pods = cache.reported().map(|(ip, _)| ip);
-    let of_tunnels = cache.reported_by_nodes().map(|(ip, _)| ip);
-    let mut users = BTreeMap::new();
-    for ip in of_pods.chain(of_tunnels) {
-        if cache.allocations_at(ip).next().is_none() {
-            users.extend(pod_or_tunnel(facts, ip).map(|user| (ip, user)));
-        }
-    }
-    let mut add = |kind: &str, name: &str, ips: &[IpAddr]| {
-        for ip in ips {
-            let name = format!("{kind} {name}");
-            let protection = Protection::Nothing;
-            users.insert(
-                *ip,
-                User {
-                    name,
-                    protection,
-                    is_node: kind == "node",
-                },
-            );
-        }
-    };
-    for node in cache.live_nodes() {
-        // A virtual node reports the address of the pod that runs it.
-        if let Some(own) = cache.node_facts(node).filter(|own| !own.host.is_virtual) {
-            add("node", cache.node_text(node), &own.host.addresses);
-        }
-    }
-    for (name, service) in cache.services().iter() {
-        add("Service", name, &service.cluster_ips);
-        // Another provider of load balancers makes no allocations.
-        let mut ingress = service.ingress.clone();
-        ingress.retain(|ip| {
-            cache
-                .allocations_at(*ip)
-                .all(|(_, _, slot)| cache.service_text(slot).is_none())
-        });
-        add("Service", name, &ingress);
+    let all = AddressUsers::new(facts.cache, facts.scope);
+    let mut users: BTreeMap<IpAddr, User> = all
+        .unallocated()
+        .filter_map(|ip| Some((ip, pod_or_tunnel(facts, ip)?)))
+        .collect();
+    for (ip, external) in all.external() {
+        let user = User {
+            name: external.to_string(),
+            protection: Protection::Nothing,
+            is_node: matches!(external, AddressUser::Node(_)),
+            is_unconfirmed: false,
+        };
+        users.insert(ip, user);
     }
     users
 }
@@ -181,6 +165,7 @@ fn pod_or_tunnel(facts: &Facts<'_>, ip: IpAddr) -> Option<User> {
         name,
         protection,
         is_node: false,
+        is_unconfirmed: case.obstacle.is_none() && !case.are_pods_read(),
     })
 }
 

@@ -33,6 +33,10 @@ pub enum AnyFindingKind {
     BlockSizeMismatch,
     /// It is uncertain whether another IPAM or Calico's serves the pods.
     AssignerUnknown,
+    /// Two enabled pools overlap and have different block sizes, so both can assign the same address.
+    PoolsOverlap,
+    /// Two enabled pools overlap and have the same block size, so they share their blocks.
+    PoolsShareBlocks,
 }
 
 impl AnyFindingKind {
@@ -50,6 +54,8 @@ impl AnyFindingKind {
             Self::NodeBorrows,
             Self::BlockSizeMismatch,
             Self::AssignerUnknown,
+            Self::PoolsOverlap,
+            Self::PoolsShareBlocks,
         ])
     }
 
@@ -75,6 +81,8 @@ impl AnyFindingKind {
             Self::NodeBorrows => "node-borrows",
             Self::BlockSizeMismatch => "block-size-mismatch",
             Self::AssignerUnknown => "assigner-unknown",
+            Self::PoolsOverlap => "pools-overlap",
+            Self::PoolsShareBlocks => "pools-share-blocks",
         }
     }
 
@@ -82,14 +90,16 @@ impl AnyFindingKind {
     pub fn severity(self) -> Severity {
         match self {
             Self::Basic(kind) => kind.severity(),
-            Self::ServiceAddressUsed | Self::BlockSizeMismatch => Severity::Error,
+            Self::ServiceAddressUsed | Self::BlockSizeMismatch | Self::PoolsOverlap => {
+                Severity::Error
+            }
             Self::PoolContainsServices
             | Self::NoPool
             | Self::NamespaceWithoutRoom
             | Self::TunnelMissing
             | Self::OtherPlugin
             | Self::AssignerUnknown => Severity::Warning,
-            Self::NodeNotReady | Self::NodeBorrows => Severity::Info,
+            Self::NodeNotReady | Self::NodeBorrows | Self::PoolsShareBlocks => Severity::Info,
         }
     }
 }
@@ -110,7 +120,7 @@ pub struct AnyFinding {
     pub pods: Vec<(String, String)>,
     /// The family of which addresses, blocks or pools are lacking.
     pub family: Option<Family>,
-    /// Names of the pools that a namespace names.
+    /// Names of other pools: those that a namespace specifies, or the pool that a pool overlaps.
     pub pools: Vec<String>,
     /// Names of further nodes: those on which a namespace has no room, or those with the same
     /// address as a node that lacks its tunnel.

@@ -110,7 +110,7 @@ kinds! {
     UsedUnreserved = "used-unreserved", Error;
     /// A pod or a tunnel uses the address of a node.
     NodeAddressUsed = "node-address-used", Error;
-    /// An enabled pool contains addresses of nodes that are not reserved.
+    /// An enabled pool contains addresses of nodes that are not reserved, or a block contains the address of a node.
     PoolContainsNodes = "pool-contains-nodes", Warning;
     /// A pool cannot assign addresses, for example because it is smaller than a block.
     PoolUnusable = "pool-unusable", Warning;

@@ -1,19 +1,23 @@
-//! Finds pools that are missing, that cannot assign addresses, or that would assign those of nodes,
-//! of Services or of blocks of another size.
+//! Finds pools that are missing, that cannot assign addresses, or that would assign those of nodes
+//! or Services.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use ipam_accounting::Inventory;
-use ipam_accounting::facts::{NodeFacts, OwnerClass};
-use ipam_accounting::set::overlap;
+use ipam_accounting::facts::OwnerClass;
+use ipam_accounting::inventory::BlockOwner;
+use ipam_accounting::{Evidence as _, Inventory};
 use ipnet::IpNet;
 
 use super::any_finding::{AnyFinding, AnyFindingKind};
 use super::finding::{FindingKind, ObjectName};
 use super::join_first_names;
+use super::overlaps::{blocks_of_other_size, overlapping_pools};
 use super::read::AuditSnapshot;
 use super::scope::IpamScope;
+use super::users::{AddressUser, AddressUsers};
 use crate::capacity::{Capacity, families_in_use};
+use crate::ids::BlockCidr;
 use crate::model::{Pool, PoolKind};
 use crate::order::BlockOrder;
 use crate::pools::{Enabled, Family, Use, block_for, deselects, enabled};
@@ -41,18 +45,19 @@ pub(super) fn pool_findings(
     if scope.of_cluster().is_some() {
         return findings;
     }
-    let nodes = cluster.live_nodes().filter(|node| !scope.is_virtual(*node));
-    let mut nodes: Vec<(&str, &NodeFacts)> = nodes
-        .filter_map(|node| Some((cluster.node_text(node), cluster.node_facts(node)?)))
-        .collect();
-    nodes.sort_by_key(|(name, _)| *name);
+    let mut external: Vec<_> = AddressUsers::new(cluster, scope).external().collect();
+    external.sort_by_key(|(_, user)| *user);
     let others = OtherAddresses {
         capacity,
         cluster,
-        nodes,
+        scope,
+        external,
     };
-    let pools = [Family::V4, Family::V6].map(|family| enabled(rows, family));
-    for pool in pools.iter().flatten() {
+    let pools = [Family::V4, Family::V6]
+        .map(|family| enabled(rows, family))
+        .concat();
+    findings.extend(overlapping_pools(&pools, cluster));
+    for pool in &pools {
         findings.extend(blocks_of_other_size(pool, capacity));
         let mut exposed = Vec::new();
         exposed.extend(others.exposed_nodes(pool));
@@ -61,16 +66,7 @@ pub(super) fn pool_findings(
             findings.extend(exposed);
         }
     }
-    // A block keeps its route when its pool is closed.
-    for row in rows
-        .iter()
-        .filter(|row| row.value.disabled || row.value.deleting)
-    {
-        let is_open = |cidr: &IpNet| pools.iter().flatten().any(|pool| overlap(pool.cidr, *cidr));
-        if !row.value.cidr.as_ref().is_ok_and(is_open) {
-            findings.extend(others.block_over_node(&row.key, &row.value));
-        }
-    }
+    findings.extend(others.leftover_blocks(rows, &pools));
     findings
 }
 
@@ -104,53 +100,45 @@ pub(super) fn families_without_pool(
     findings
 }
 
-fn pool_finding(kind: AnyFindingKind, pool: &str, message: String) -> AnyFinding {
+pub(super) fn pool_finding(kind: AnyFindingKind, pool: &str, message: String) -> AnyFinding {
     AnyFinding::new(kind, ObjectName::new(PoolKind::NAME, pool), message)
-}
-
-/// Reports the blocks that a pool does not recognise. It takes their ranges for unclaimed, and
-/// creates blocks of its own size over them.
-fn blocks_of_other_size(pool: &Enabled, capacity: &Capacity) -> Option<AnyFinding> {
-    let size = pool.pool.block_size;
-    // A pool that can have no block creates none.
-    BlockOrder::ascending(pool.cidr, size).next()?;
-    let blocks = capacity.block_values().map(|block| block.cidr.net());
-    let others = blocks.filter(|block| block.prefix_len() != size && overlap(*block, pool.cidr));
-    let others = Vec::from_iter(others.map(|block| block.to_string()));
-    let what = match others.len() {
-        0 => return None,
-        1 => "block",
-        _ => "the blocks",
-    };
-    let message = format!(
-        "has blockSize {size}, so it can assign the addresses of {what} {} a second time",
-        join_first_names(&others)
-    );
-    let kind = AnyFindingKind::BlockSizeMismatch;
-    Some(pool_finding(kind, &pool.name, message))
 }
 
 /// The addresses of a cluster that no pool may assign.
 struct OtherAddresses<'a> {
     capacity: &'a Capacity,
     cluster: &'a Inventory,
-    nodes: Vec<(&'a str, &'a NodeFacts)>,
+    scope: &'a IpamScope,
+    /// The addresses of nodes and Services, sorted by their users.
+    external: Vec<(IpAddr, AddressUser<'a>)>,
 }
 
-impl OtherAddresses<'_> {
-    /// Describes an object with the first of its addresses that a pool can assign, if there is one.
-    fn describe_if_assignable(
+impl<'a> OtherAddresses<'a> {
+    /// Describes each selected user with the first of its addresses that a pool can assign.
+    fn describe_assignable(
         &self,
         pool: &Enabled,
-        name: &str,
-        addresses: &[IpAddr],
-    ) -> Option<String> {
-        let ip = addresses.iter().find(|ip| {
-            pool.cidr.contains(*ip)
-                && !self.capacity.reserved().contains(**ip)
-                && !self.stays_allocated(**ip)
-        })?;
-        Some(format!("{name} ({ip})"))
+        is_selected: fn(&AddressUser<'_>) -> bool,
+    ) -> Vec<String> {
+        let mut exposed: Vec<_> = self
+            .external
+            .iter()
+            .filter(|(ip, user)| is_selected(user) && pool.cidr.contains(ip))
+            .filter(|(ip, _)| !self.capacity.reserved().contains(*ip) && !self.stays_allocated(*ip))
+            .collect();
+        exposed.dedup_by_key(|(_, user)| *user);
+        exposed
+            .iter()
+            .map(|(ip, user)| format!("{} ({ip})", user.name()))
+            .collect()
+    }
+
+    /// Returns the addresses of the nodes, each with the name of its node.
+    fn node_addresses(&self) -> impl Iterator<Item = (IpAddr, &'a str)> {
+        self.external
+            .iter()
+            .filter(|(_, user)| matches!(user, AddressUser::Node(_)))
+            .map(|(ip, user)| (*ip, user.name()))
     }
 
     /// Returns whether an allocation keeps an address from being assigned. It has its own finding if
@@ -166,14 +154,9 @@ impl OtherAddresses<'_> {
     }
 
     fn exposed_nodes(&self, pool: &Enabled) -> Option<AnyFinding> {
-        let nodes = self.nodes.iter();
-        let exposed: Vec<String> = nodes
-            .filter_map(|(name, facts)| {
-                self.describe_if_assignable(pool, name, &facts.host.addresses)
-            })
-            .collect();
+        let exposed = self.describe_assignable(pool, |user| matches!(user, AddressUser::Node(_)));
         let what = match exposed.len() {
-            0 => return self.block_over_node(&pool.name, &pool.pool),
+            0 => return self.block_over_node(pool),
             1 => "the address of node",
             _ => "the addresses of the nodes",
         };
@@ -184,38 +167,75 @@ impl OtherAddresses<'_> {
 
     /// Reports a block with the address of a node that exists or can be claimed. Its owner routes
     /// the whole block, and so no longer reaches that node.
-    fn block_over_node(&self, name: &str, pool: &Pool) -> Option<AnyFinding> {
-        let cidr = pool.cidr.as_ref().ok().filter(|_| serves_nodes(pool))?;
-        let describe = |node: &str, ip: IpAddr| {
+    fn block_over_node(&self, pool: &Enabled) -> Option<AnyFinding> {
+        if !serves_nodes(&pool.pool) {
+            return None;
+        }
+        let describe = |(ip, node): (IpAddr, &str)| {
             if let Some((_, block)) = self.cluster.blocks_with(ip).next() {
-                return Some(format!(
-                    "has block {}, with the address of node {node}",
-                    block.cidr
-                ));
+                return Some(describe_block_of_pool(block.cidr, node));
             }
-            let block = block_for(ip, pool).filter(|_| !pool.disabled && !pool.deleting)?;
+            let block = block_for(ip, &pool.pool)?;
             let is_claimable = !self.capacity.reserved().covers(block.net());
             is_claimable
                 .then(|| format!("can give out block {block}, with the address of node {node}"))
         };
-        let message = self.nodes.iter().find_map(|(node, facts)| {
-            let ips = facts.host.addresses.iter();
-            let mut inside = ips.filter(|ip| cidr.contains(*ip) && !self.stays_allocated(**ip));
-            inside.find_map(|ip| describe(node, *ip))
-        })?;
+        let message = self
+            .node_addresses()
+            .filter(|(ip, _)| pool.cidr.contains(ip) && !self.stays_allocated(*ip))
+            .find_map(describe)?;
         let kind = AnyFindingKind::Basic(FindingKind::PoolContainsNodes);
-        Some(pool_finding(kind, name, message))
+        Some(pool_finding(kind, &pool.name, message))
+    }
+
+    /// Reports the blocks outside the enabled pools that contain the address of a node. A node keeps
+    /// the route of its block when the pool is disabled or deleted.
+    fn leftover_blocks(&self, rows: &[Row<PoolKind>], enabled: &[Enabled]) -> Vec<AnyFinding> {
+        let mut messages = BTreeMap::new();
+        for (ip, node) in self.node_addresses() {
+            let Some((_, block)) = self.cluster.blocks_with(ip).next() else {
+                continue;
+            };
+            if self.stays_allocated(ip) || enabled.iter().any(|pool| pool.cidr.contains(&ip)) {
+                continue;
+            }
+            let contains_node =
+                |row: &&Row<PoolKind>| row.value.cidr.as_ref().is_ok_and(|cidr| cidr.contains(&ip));
+            if let Some(row) = rows.iter().find(contains_node) {
+                if serves_nodes(&row.value) {
+                    messages
+                        .entry(ObjectName::new(PoolKind::NAME, &row.key))
+                        .or_insert_with(|| describe_block_of_pool(block.cidr, node));
+                }
+            } else if let BlockOwner::Host(owner) = block.owner
+                && !self.cluster.node(owner).is_absent()
+                && let Ok(cidr) = BlockCidr::new(block.cidr)
+            {
+                let owner = self.cluster.node_text(owner);
+                messages
+                    .entry(ObjectName::of_block(cidr))
+                    .or_insert_with(|| {
+                        format!(
+                            "is claimed by node {owner}, and contains the address of node {node}"
+                        )
+                    });
+            }
+        }
+        let kind = AnyFindingKind::Basic(FindingKind::PoolContainsNodes);
+        messages
+            .into_iter()
+            .map(|(object, message)| AnyFinding::new(kind, object, message))
+            .collect()
     }
 
     fn exposed_services(&self, pool: &Enabled) -> Option<AnyFinding> {
-        let mut of_cluster_ips = Vec::new();
-        let mut of_balancers = Vec::new();
-        for (name, facts) in self.cluster.services().iter() {
-            of_cluster_ips.extend(self.describe_if_assignable(pool, name, &facts.cluster_ips));
-            if serves_nodes(&pool.pool) {
-                of_balancers.extend(self.describe_if_assignable(pool, name, &facts.ingress));
-            }
-        }
+        let of_cluster_ips =
+            self.describe_assignable(pool, |user| matches!(user, AddressUser::ClusterIp(_)));
+        let of_balancers = if serves_nodes(&pool.pool) {
+            self.describe_assignable(pool, |user| matches!(user, AddressUser::LoadBalancer(_)))
+        } else {
+            Vec::new()
+        };
         let (what, exposed) = match (of_cluster_ips.len(), of_balancers.len()) {
             (0, 0) => return None,
             (0, 1) => ("the address of the load balancer", of_balancers),
@@ -231,11 +251,19 @@ impl OtherAddresses<'_> {
     /// Returns whether addresses are assigned from a pool. A pool that selects no node may only
     /// exist to exempt a network from NAT.
     fn is_used(&self, pool: &Enabled) -> bool {
-        let selects = |(_, node): &(&str, &NodeFacts)| !deselects(pool, &node.host.labels());
+        let mut nodes = self
+            .cluster
+            .live_nodes()
+            .filter(|node| !self.scope.is_virtual(*node))
+            .filter_map(|node| self.cluster.node_facts(node));
         let mut blocks = self.capacity.block_values();
-        (!pool.pool.manual && self.nodes.iter().any(selects))
+        (!pool.pool.manual && nodes.any(|node| !deselects(pool, &node.host.labels())))
             || blocks.any(|block| pool.cidr.contains(&block.cidr.net()))
     }
+}
+
+fn describe_block_of_pool(block: IpNet, node: &str) -> String {
+    format!("has block {block}, with the address of node {node}")
 }
 
 /// Returns whether nodes claim blocks of a pool.

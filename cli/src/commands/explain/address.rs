@@ -56,7 +56,7 @@ pub(crate) struct ExplainedAddress {
     pub since: Option<String>,
     /// Node of the allocation.
     pub node: Option<String>,
-    /// Pods and nodes that use the address although it is not allocated.
+    /// Pods, nodes and Services that use the address although it is not allocated.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub used_by: Vec<String>,
     /// Facts that were examined.

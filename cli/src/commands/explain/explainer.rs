@@ -5,10 +5,10 @@ use std::net::IpAddr;
 
 use chrono::TimeDelta;
 use ipam::BlockCidr;
+use ipam::audit::AddressUser;
 use ipam::model::BlockKind;
 use ipam_accounting::explain::{ExplainedAllocation, Explanation};
 use ipam_accounting::facts::OwnerClass;
-use ipam_accounting::inventory::Reporter;
 use ipam_accounting::schedule::GracePeriods;
 use ipam_accounting::{Inventory, Time, Verdict};
 use ipam_client::times::{ObjectTimes, object_times};
@@ -31,6 +31,8 @@ pub(super) struct Explainer<'a> {
     pub now: Time,
     /// `None` if no address is leaked.
     pub outlook: Option<Outlook<'a>>,
+    /// The users of each address.
+    pub users: &'a BTreeMap<IpAddr, Vec<AddressUser<'a>>>,
     /// The steps for the addresses that are reported without an allocation.
     pub unallocated: &'a BTreeMap<IpAddr, Vec<Step>>,
     pub target: &'a Target,
@@ -114,14 +116,17 @@ impl Explainer<'_> {
             evidence: reported.collect(),
             ..ExplainedAddress::new(ip, verdict, why.into_owned())
         };
+        let users = self.users.get(&ip).map_or(&[][..], Vec::as_slice);
         if let Some(allocation) = &e.allocation {
             self.add_allocation(&mut out, allocation, shared);
         } else if let Some(block) = e.undecodable_block {
             out.obstacles.push(block.reason());
         } else {
             self.add_availability(&mut out);
-            self.add_users(&mut out, &e.reported_by);
+            self.add_users(&mut out, users);
         }
+        out.evidence
+            .extend(users.iter().filter_map(describe_external));
         out
     }
 
@@ -174,14 +179,18 @@ impl Explainer<'_> {
         out.is_assignable = out.obstacles.is_empty();
     }
 
-    /// Adds who reports an address that nobody has allocated.
-    fn add_users(&self, out: &mut ExplainedAddress, reporters: &[Reporter]) {
-        if reporters.is_empty() {
+    /// Adds who uses an address that nobody has allocated.
+    fn add_users(&self, out: &mut ExplainedAddress, users: &[AddressUser<'_>]) {
+        if users.is_empty() {
             return;
         }
-        let users = Reporter::join(reporters, " and ");
-        out.used_by = reporters.iter().map(ToString::to_string).collect();
-        out.why = format!("in use by {users}, although {}", out.why);
+        out.used_by = users.iter().map(ToString::to_string).collect();
+        out.used_by.dedup();
+        out.why = format!(
+            "in use by {}, although {}",
+            out.used_by.join(" and "),
+            out.why
+        );
         let conflict = "the address is used without an allocation: whoever receives it will \
                         conflict with its user";
         if out.is_assignable || out.verdict == Verdict::Cooling.kind() {
@@ -189,7 +198,20 @@ impl Explainer<'_> {
         }
         if let Some(steps) = self.unallocated.get(&out.ip) {
             out.advise(steps.clone(), self.target);
+        } else if out.is_assignable && users.iter().any(|user| user.is_external()) {
+            let step = Step::ask_doctor("get the steps that keep pods from getting the address");
+            out.advise(vec![step], self.target);
         }
+    }
+}
+
+/// Describes the use of an address by a node or Service, which no allocation shows.
+fn describe_external(user: &AddressUser<'_>) -> Option<String> {
+    match user {
+        AddressUser::Pod(_) | AddressUser::Tunnel(_) => None,
+        AddressUser::Node(_) => Some(format!("address of {user}")),
+        AddressUser::ClusterIp(_) => Some(format!("cluster IP of {user}")),
+        AddressUser::LoadBalancer(_) => Some(format!("load-balancer address of {user}")),
     }
 }
 

@@ -171,6 +171,8 @@ pub struct User {
     is_annotated: bool,
     /// Whether the address is allocated to this user.
     is_owner: bool,
+    /// Whether the Pod object was read, or found to be gone. A cache does not show whether a container runs.
+    pub(super) is_read: bool,
 }
 
 impl User {
@@ -183,6 +185,7 @@ impl User {
             is_in_doubt: false,
             is_annotated: false,
             is_owner: false,
+            is_read: false,
         }
     }
 
@@ -236,6 +239,7 @@ impl User {
             None
         };
         user.obstacle = user.obstacle.or(obstacle);
+        user.is_read = true;
         user.is_annotated = pod.status.contains(&ip) && pod.annotated.contains(&ip);
         if pod.status.contains(&ip) && pod.of_other_plugins.contains(&ip) {
             user.refuse_as_foreign(Unadoptable::OtherPlugin);
@@ -391,6 +395,14 @@ impl Case {
                 )
         };
         self.holder.is_none() && self.users.iter().any(needs_allocation)
+    }
+
+    /// Returns whether the case was decided from the Pod objects, as an adoption decides it.
+    /// Otherwise, an adoption may refuse the address although the case has no obstacle.
+    pub fn are_pods_read(&self) -> bool {
+        self.users
+            .iter()
+            .all(|user| user.is_read || user.pod().is_none())
     }
 
     /// Returns whether a second read may show that the address is unprotected, although its node

@@ -61,6 +61,12 @@ impl CurrentUsers {
         Ok(Self { users, reserved })
     }
 
+    /// Returns whether a pod or tunnel still uses an address. Call this before [`Self::decide`].
+    pub fn still_uses(&self, ip: IpAddr, earlier: &User) -> bool {
+        let mut users = self.users.get(&ip).into_iter().flatten();
+        users.any(|user| user.is(earlier) && user.obstacle != Some(Unadoptable::StaleStatus))
+    }
+
     /// Returns a case as it is now; `None` if it has ended, or none of its users is left.
     pub fn decide(&mut self, before: Case, holder: Option<Holder>) -> Option<Case> {
         let mut users = self.users.remove(&before.ip)?;

@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use ipam::audit::{AnyFinding, AnyFindingKind, FindingKind, IpamScope, MissingKinds};
+use ipam::audit::{
+    AddressUser, AddressUsers, AnyFinding, AnyFindingKind, FindingKind, IpamScope, MissingKinds,
+};
 use ipam::model::{HandleKind, ReservationKind};
 use ipam::{StoreError, Table};
 use ipam_accounting::Inventory;
@@ -28,30 +30,56 @@ pub async fn review(
         cases,
         ..Survey::default()
     };
-    review_survey(store, users, survey).await
+    let reviewed = review_survey(store, users, survey).await?;
+    Ok(reviewed.cases.into_values().flatten().collect())
 }
 
 async fn review_survey(
     store: &(impl Table<ReservationKind> + Table<HandleKind>),
     users: &impl Users,
     mut survey: Survey,
-) -> Result<Vec<Case>, StoreError> {
+) -> Result<Reviewed, StoreError> {
     if !survey.cases.iter().any(has_pod) {
-        return Ok(survey.cases);
+        return Ok(survey.cases.into_iter().collect());
     }
     let wanted = Wanted::named(survey.cases.iter().flat_map(|case| &case.users));
     let found = users.read(&wanted).await?;
     let mut current = CurrentUsers::new(store, &survey, &found).await?;
-    for before in std::mem::take(&mut survey.cases) {
-        if before.users.iter().all(|user| found.has(user)) {
-            let holder = before.owner.clone();
-            survey.cases.extend(current.decide(before, holder));
-        } else {
-            survey.cases.push(before);
+    let mut reviewed = Reviewed::default();
+    for mut before in std::mem::take(&mut survey.cases) {
+        reviewed.cases.insert(before.ip, None);
+        if before.holder.is_some() {
+            reviewed.allocated.insert(before.ip);
         }
+        if !before.users.iter().all(|user| found.has(user)) {
+            for user in &mut before.users {
+                user.is_read = true;
+            }
+            survey.cases.push(before);
+            continue;
+        }
+        for user in &before.users {
+            if let Some(pod) = user.pod()
+                && !current.still_uses(before.ip, user)
+            {
+                let names = reviewed.former_pods.entry(before.ip).or_default();
+                names.push(format!("{}/{}", pod.namespace, pod.name));
+            }
+        }
+        let holder = before.owner.clone();
+        survey.cases.extend(current.decide(before, holder));
     }
     refuse_fixed_addresses(store, &mut survey, &found).await?;
-    Ok(survey.cases)
+    for case in survey.cases {
+        reviewed.cases.insert(case.ip, Some(case));
+    }
+    Ok(reviewed)
+}
+
+/// Returns whether the Pod objects of a case may show something else than the cache.
+fn may_change(case: &Case) -> bool {
+    has_pod(case)
+        && (case.is_in_doubt() || case.is_only_secondary() || !case.needs_only_reservation())
 }
 
 fn has_pod(case: &Case) -> bool {
@@ -89,11 +117,7 @@ impl FindingReview {
             return Self::default();
         }
         let mut survey = survey_of(cache, missing, scope, ips);
-        survey.cases.retain(|case| {
-            let may_change =
-                case.is_in_doubt() || case.is_only_secondary() || !case.needs_only_reservation();
-            has_pod(case) && may_change
-        });
+        survey.cases.retain(may_change);
         Self { survey }
     }
 
@@ -109,17 +133,7 @@ impl FindingReview {
     ) -> Result<Reviewed, StoreError> {
         let left = BTreeSet::from_iter(findings.iter().filter_map(used_address));
         self.survey.cases.retain(|case| left.contains(&case.ip));
-        let mut cases = BTreeMap::from_iter(self.survey.cases.iter().map(|case| (case.ip, None)));
-        let held = self
-            .survey
-            .cases
-            .iter()
-            .filter(|case| case.holder.is_some());
-        let allocated = held.map(|case| case.ip).collect();
-        for case in review_survey(store, users, self.survey).await? {
-            cases.insert(case.ip, Some(case));
-        }
-        Ok(Reviewed { cases, allocated })
+        review_survey(store, users, self.survey).await
     }
 }
 
@@ -130,6 +144,8 @@ pub struct Reviewed {
     cases: BTreeMap<IpAddr, Option<Case>>,
     /// Those that have an owner, who may still use them if their case has ended.
     allocated: BTreeSet<IpAddr>,
+    /// The pods, as `namespace/name`, that report an address although their sandbox is gone.
+    former_pods: BTreeMap<IpAddr, Vec<String>>,
 }
 
 impl FromIterator<Case> for Reviewed {
@@ -143,6 +159,37 @@ impl FromIterator<Case> for Reviewed {
 }
 
 impl Reviewed {
+    /// Reviews those of the unallocated addresses `ips` that are not reviewed yet. That includes
+    /// addresses outside of all pools, because a suggested step may create their pool.
+    ///
+    /// # Errors
+    /// The objects cannot be read.
+    pub async fn include(
+        &mut self,
+        store: &(impl Table<ReservationKind> + Table<HandleKind>),
+        users: &impl Users,
+        cache: &Inventory,
+        scope: &IpamScope,
+        ips: impl Iterator<Item = IpAddr>,
+    ) -> Result<(), StoreError> {
+        let new = ips.filter(|ip| !self.cases.contains_key(ip));
+        let mut survey = Survey::in_any_pool(cache, scope, new);
+        survey.cases.retain(may_change);
+        let more = review_survey(store, users, survey).await?;
+        self.cases.extend(more.cases);
+        self.former_pods.extend(more.former_pods);
+        Ok(())
+    }
+
+    /// Returns the users of an address, without the pods whose sandbox is known to be gone.
+    pub fn users_at<'a>(&self, all: &AddressUsers<'a>, ip: IpAddr) -> Vec<AddressUser<'a>> {
+        let mut users = all.at(ip);
+        for pod in self.former_pods.get(&ip).into_iter().flatten() {
+            users.retain(|user| *user != AddressUser::Pod(pod));
+        }
+        users
+    }
+
     /// Returns the case of an address, if it has one. `of_cache` decides if it was not read again.
     pub fn case_or(&self, ip: IpAddr, of_cache: impl FnOnce() -> Option<Case>) -> Option<Case> {
         self.cases.get(&ip).cloned().unwrap_or_else(of_cache)

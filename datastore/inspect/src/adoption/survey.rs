@@ -49,11 +49,26 @@ impl Survey {
         Self::of(cache, scope, of_pods.chain(of_nodes))
     }
 
+    /// Finds the cases of some addresses as if a pool contained each of them.
+    pub(super) fn in_any_pool(
+        cache: &Inventory,
+        scope: &IpamScope,
+        ips: impl Iterator<Item = IpAddr>,
+    ) -> Self {
+        let cases = ips.filter_map(|ip| case_in_any_pool(cache, scope, ip));
+        Self::with_cases(cache, scope, cases.collect())
+    }
+
     fn of(cache: &Inventory, scope: &IpamScope, ips: impl Iterator<Item = IpAddr>) -> Self {
+        let cases = ips.filter_map(|ip| case_of(cache, scope, ip));
+        Self::with_cases(cache, scope, cases.collect())
+    }
+
+    fn with_cases(cache: &Inventory, scope: &IpamScope, cases: Vec<Case>) -> Self {
         let foreign = cache.live_nodes().filter(|n| scope.is_foreign_node(*n));
         let mut survey = Self {
             foreign_nodes: foreign.map(|node| cache.node_text(node).into()).collect(),
-            cases: ips.filter_map(|ip| case_of(cache, scope, ip)).collect(),
+            cases,
             unfinished: without_affinity(cache),
             ..Self::default()
         };
@@ -121,7 +136,9 @@ pub fn case_of_finding(cache: &Inventory, scope: &IpamScope, ip: IpAddr) -> Opti
 
 /// Does the same as [`case_of`] as if a pool contained the address, as one that is planned will.
 pub fn case_in_any_pool(cache: &Inventory, scope: &IpamScope, ip: IpAddr) -> Option<Case> {
-    case_in(cache, scope, ip, || Some(String::new()))
+    case_in(cache, scope, ip, || {
+        Some(pool_of(cache, ip).unwrap_or_default())
+    })
 }
 
 fn case_in(

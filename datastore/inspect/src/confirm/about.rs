@@ -28,6 +28,7 @@ impl About {
             TunnelMissing | OtherPlugin | NodeNotReady | NodeBorrows => Self::Node,
             NamespaceWithoutRoom => Self::Namespace,
             PoolContainsServices | NoPool | BlockSizeMismatch => Self::Pools,
+            PoolsOverlap | PoolsShareBlocks => Self::Pools,
             AssignerUnknown => Self::OneList,
             _ => return None,
         })

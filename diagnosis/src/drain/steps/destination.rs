@@ -1,10 +1,12 @@
 //! The steps about the pools to which pods and tunnels move.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 
 use ipam::audit::AnyFinding;
 use ipam::pools::{Enabled, Family, enabled};
 use ipam_accounting::plural::quantity;
+use ipam_inspect::adoption::case_in_any_pool;
 
 use super::super::pool::Destination;
 use super::super::room::{Elsewhere, elsewhere};
@@ -13,7 +15,7 @@ use crate::need::Need;
 use crate::placement::Host;
 use crate::room::{Growth, Key, Lack};
 use crate::trial::{NewPool, Trial, model_of, serves_only_by_name};
-use crate::{Affected, Command, Remedies, Step, changes, runbooks};
+use crate::{Affected, Command, Remedies, Step, adopt_or_doctor, runbooks};
 
 /// Why the other pools cannot take all that has to move.
 #[derive(Clone, Copy)]
@@ -86,7 +88,9 @@ impl Plan<'_> {
                  Protect such addresses first.",
                 Affected::of(&room.unprotected).phrase(3)
             );
-            steps.push(step(description, [changes::adopt()]));
+            let case = |ip: &IpAddr| self.input.facts.case(*ip, case_in_any_pool);
+            let cases: Vec<_> = room.unprotected.iter().filter_map(case).collect();
+            steps.push(step(description, [adopt_or_doctor(&cases)]));
         }
         if room.shortfalls.is_empty() {
             steps.extend(self.redirect_to_target(room));

@@ -207,6 +207,21 @@ fn an_adoption_comes_before_a_pool_that_is_not_allocatable_is_enabled() {
     assert_eq!((steps[0].as_str(), steps.len()), ("ipamctl adopt", 2));
 }
 
+/// The operator reads only the pods whose addresses are in enabled pools.
+#[test]
+fn an_adoption_is_left_to_doctor_unless_the_pods_were_read() {
+    let cluster = one_node().pool("p", "10.0.0.0/24").disabled();
+    let steps = cluster.pod_at("10.0.0.7").with_facts(|facts| {
+        let unread = Facts {
+            reviewed: None,
+            ..facts
+        };
+        let mut trial = Trial::new(&unread).expect("has a copy");
+        commands(&trial.take(enable("p")).expect("advised"))
+    });
+    assert_eq!((steps[0].as_str(), steps.len()), ("ipamctl doctor", 2));
+}
+
 #[test]
 fn a_disabled_pool_that_is_full_is_not_enabled() {
     let cluster = one_node().pool("p", "10.0.0.0/29").disabled();
