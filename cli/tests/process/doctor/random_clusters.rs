@@ -1,4 +1,4 @@
-//! The advice of `doctor` is followed on random broken clusters.
+//! The steps of `doctor`, `stuck`, `explain` and `simulate` are followed on random broken clusters.
 //!
 //! The program sees only dumps. Its commands are applied to a store, pods get their addresses from
 //! the library, and the test's own record of who uses what decides whether a step did harm,
@@ -8,30 +8,33 @@
 //! | module | content |
 //! |---|---|
 //! | `record`, `world`, `dump` | a cluster: the truth, the store with the allocator, and what the program sees |
-//! | `faults` | the generator |
-//! | `commands`, `effects` | what a printed command means, and does |
+//! | `faults`, `complications` | the generator |
+//! | `steps`, `commands`, `effects` | what a printed command means, and does |
 //! | `person` | the order of the steps, and the values of their placeholders |
 //! | `rules` | what must hold |
 
 mod commands;
+mod complications;
 mod dump;
 mod effects;
 mod faults;
 mod person;
 mod record;
 mod rules;
+mod steps;
 mod world;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+use fastrand::Rng;
 use ipam::Family;
 use ipam_tests::say;
 
 use self::commands::Kind;
+use self::complications::break_plugin;
 use self::faults::{Fault, Hit, broken_cluster, emptied_cluster, sound_cluster};
-use self::person::{Ending, Log, Person};
-use self::rules::Moment;
+use self::person::{Adviser, Ending, Log, Person};
 
 const SEEDS: u64 = Fault::PAIRS;
 
@@ -55,6 +58,17 @@ const EXPECTED: [Kind; 16] = [
     Kind::ForgetTunnel,
 ];
 
+/// Steps of the other commands that the default seeds must lead to.
+const EXPECTED_OF_OTHERS: [(Adviser, Kind); 7] = [
+    (Adviser::Stuck, Kind::Unlock),
+    (Adviser::Stuck, Kind::Reserve),
+    (Adviser::ExplainPod, Kind::Unlock),
+    (Adviser::ExplainPod, Kind::CreatePool),
+    (Adviser::ExplainAddress, Kind::Adopt),
+    (Adviser::Simulate, Kind::Reserve),
+    (Adviser::Simulate, Kind::EnablePool),
+];
+
 struct Run {
     seed: u64,
     faults: Vec<Hit>,
@@ -65,9 +79,17 @@ struct Run {
 impl Run {
     fn of(seed: u64) -> Self {
         let (world, faults) = broken_cluster(seed);
-        let log = Log::default();
-        let mut person = Person { world, log };
-        let ending = person.follow_the_advice();
+        let mut person = Person::new(world);
+        if Fault::repeats_pair(seed) {
+            person.consult_another_command(seed);
+        }
+        let ending = person.follow_doctor();
+        // No step ends such an outage, so it comes last, and only its verdict counts.
+        if ending == Ending::Healthy && seed.is_multiple_of(10) {
+            break_plugin(&mut person.world, &mut Rng::with_seed(seed));
+            person.log.lines.push("(a network plugin fails)".into());
+            person.follow_doctor();
+        }
         Self {
             seed,
             faults,
@@ -101,14 +123,16 @@ fn failures(runs: &[Run]) -> Vec<String> {
     let mut by_way = BTreeMap::<_, BTreeMap<u64, &Run>>::new();
     for run in runs {
         for violation in &run.log.violations {
-            let way = by_way.entry((violation.rule, violation.step)).or_default();
+            let way = by_way
+                .entry((violation.rule, violation.step, violation.adviser))
+                .or_default();
             way.insert(run.seed, run);
         }
     }
     let mut texts = Vec::new();
-    for ((rule, step), runs) in by_way {
+    for ((rule, step, adviser), runs) in by_way {
         let way = match step {
-            Some(step) => format!("{rule:?} by {step:?}"),
+            Some(step) => format!("{rule:?} by {step:?} of {adviser:?}"),
             None => format!("{rule:?}"),
         };
         let shortest = runs.values().min_by_key(|run| run.log.lines.len());
@@ -135,8 +159,16 @@ fn assert_variety(runs: &[Run]) {
         }
     }
     for kind in EXPECTED {
-        let is_met = runs.iter().any(|run| run.log.steps.contains(&kind));
+        let is_met = runs.iter().any(|run| run.log.has_step(kind));
         assert!(is_met, "no run has a step {kind:?}");
+    }
+    for step in EXPECTED_OF_OTHERS {
+        let is_met = runs.iter().any(|run| run.log.steps.contains(&step));
+        assert!(is_met, "no run has a step {step:?}");
+    }
+    for kind in ["pools-overlap", "pools-share-blocks"] {
+        let is_met = runs.iter().any(|run| run.log.problems.contains(kind));
+        assert!(is_met, "no run has a problem {kind}");
     }
     let claims: usize = runs.iter().map(|run| run.log.claims).sum();
     assert!(4 * claims > runs.len(), "only {claims} claims were read");
@@ -144,11 +176,7 @@ fn assert_variety(runs: &[Run]) {
     // block size, or a block over the nodes, must end in `drain`, which this person does not follow.
     let needs_drain = |run: &Run| {
         run.faults.iter().any(|hit| hit.0 == Fault::OtherBlockSize)
-            || run
-                .log
-                .lines
-                .iter()
-                .any(|line| line.contains("block-contains-nodes"))
+            || run.log.problems.contains("block-contains-nodes")
     };
     let runs = Vec::from_iter(runs.iter().filter(|run| !needs_drain(run)));
     let healthy = runs.iter().filter(|run| run.ending == Ending::Healthy);
@@ -182,15 +210,14 @@ fn following_doctor_restores_a_cluster_that_looks_like_host_local() {
     let mut statements = 0;
     for seed in 0..20 {
         let world = emptied_cluster(seed);
-        let log = Log::default();
-        let mut person = Person { world, log };
-        let ending = person.follow_the_advice();
+        let mut person = Person::new(world);
+        let ending = person.follow_doctor();
         let log = person.log;
         let story = format!("seed {seed}:\n{}", log.lines.join("\n"));
         assert!(log.violations.is_empty(), "{story}");
-        assert!(log.steps.contains(&Kind::Adopt), "{story}");
+        assert!(log.has_step(Kind::Adopt), "{story}");
         assert_eq!(ending, Ending::Healthy, "{story}");
-        statements += usize::from(log.steps.contains(&Kind::StateAssigner));
+        statements += usize::from(log.has_step(Kind::StateAssigner));
     }
     assert!(statements > 0, "no run needs a statement");
 }
@@ -199,7 +226,7 @@ fn following_doctor_restores_a_cluster_that_looks_like_host_local() {
 fn random_cluster_without_a_fault_is_healthy() {
     for seed in 0..60 {
         let world = sound_cluster(seed);
-        assert_eq!(rules::harm(&Moment::of(&world)), None, "seed {seed}");
+        assert_eq!(rules::of_all_clear(&world), None, "seed {seed}");
         let result = dump::ask(&world, &["doctor"]).expect("a diagnosis");
         let diagnosis = &result["items"][0];
         assert_eq!(

@@ -94,20 +94,6 @@ impl Command {
         }
     }
 
-    /// Reads a step without a command that the runbook lets a person carry out.
-    pub fn of_text(text: &str) -> Option<Self> {
-        let ["create", "pool", name, "with", "cidr", cidr, ..] =
-            Vec::from_iter(text.split(' '))[..]
-        else {
-            return None;
-        };
-        Some(Self::RestorePool {
-            name: name.into(),
-            cidr: cidr.trim_end_matches(',').parse().ok()?,
-            disabled: text.contains("disabled true"),
-        })
-    }
-
     fn of_ipamctl(words: &[&str]) -> Option<Self> {
         Some(match words {
             ["doctor", "--assigned-by", "calico"] => Self::StateAssigner,
@@ -134,7 +120,7 @@ impl Command {
             }
             ["simulate", ..] => Self::Simulate(owned(words)),
             ["check", "--only", "findings", ..] => Self::ListMore,
-            ["check" | "drain" | "explain" | "show", ..] => Self::ForPerson,
+            ["check" | "drain" | "explain" | "show" | "stuck", ..] => Self::ForPerson,
             _ => return None,
         })
     }

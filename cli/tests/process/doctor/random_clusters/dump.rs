@@ -60,7 +60,7 @@ fn node(record: &Record, node: &Node) -> Value {
         "status": {"addresses": addresses, "conditions": [{"type": "Ready", "status": "True"}]}})
 }
 
-fn pod(pod: &Pod) -> Value {
+fn pod(record: &Record, pod: &Pod) -> Value {
     let mut object = json!({"apiVersion": "v1", "kind": "Pod",
         "metadata": {"namespace": NAMESPACE, "name": pod.name, "uid": format!("uid-{}", pod.name),
             "creationTimestamp": rfc3339(pod.created)},
@@ -74,7 +74,17 @@ fn pod(pod: &Pod) -> Value {
         object["metadata"]["ownerReferences"] =
             json!([{"apiVersion": version, "kind": kind, "name": name, "controller": true}]);
     }
-    let Some(sandbox) = &pod.sandbox else {
+    let outage = record
+        .outage
+        .as_ref()
+        .filter(|_| pod.dead_sandbox.is_some());
+    let conditions = json!([
+        {"type": "PodScheduled", "status": "True", "lastTransitionTime": rfc3339(pod.created)},
+        {"type": "PodReadyToStartContainers",
+            "status": if pod.sandbox.is_some() { "True" } else { "False" },
+            "lastTransitionTime": rfc3339(outage.map_or(pod.created, |outage| outage.since))}]);
+    object["status"]["conditions"] = conditions.clone();
+    let Some(sandbox) = pod.sandbox.as_ref().or(pod.dead_sandbox.as_ref()) else {
         return object;
     };
     let ips = &sandbox.addresses;
@@ -84,10 +94,50 @@ fn pod(pod: &Pod) -> Value {
         "cni.projectcalico.org/containerID": sandbox.container,
         "cni.projectcalico.org/podIP": nets[0],
         "cni.projectcalico.org/podIPs": nets.join(",")});
-    object["status"] = json!({"phase": "Running", "podIP": ips[0],
+    if pod.sandbox.is_none() {
+        object["status"] = json!({"phase": "Running", "conditions": conditions,
+            "containerStatuses": [{"name": "main", "state": {"terminated": {"exitCode": 255}}}]});
+        return object;
+    }
+    let state = if pod.is_crashing {
+        json!({"waiting": {"reason": "CrashLoopBackOff"}})
+    } else {
+        json!({"running": {}})
+    };
+    object["status"] = json!({"phase": "Running", "conditions": conditions, "podIP": ips[0],
         "podIPs": Value::from_iter(ips.iter().map(|ip| json!({"ip": ip}))),
-        "containerStatuses": [{"name": "main", "state": {"running": {}}}]});
+        "containerStatuses": [{"name": "main", "state": state}]});
     object
+}
+
+/// Returns the Events that have not expired. The kubelet makes no new attempt to create a sandbox
+/// until the dead one is removed, so it repeats only `SandboxChanged`.
+fn events(world: &World) -> Vec<Value> {
+    let event = |name: &str, about: Value, reason: &str, since: Time, count: i64| {
+        json!({"apiVersion": "v1", "kind": "Event",
+            "metadata": {"namespace": NAMESPACE, "name": format!("{name}.1")},
+            "involvedObject": about, "reason": reason, "count": count,
+            "firstTimestamp": rfc3339(since), "lastTimestamp": rfc3339(world.now)})
+    };
+    let service = json!({"kind": "Service", "namespace": NAMESPACE, "name": "web"});
+    let mut events = vec![event("web", service, "Type", world.now, 1)];
+    let Some(outage) = &world.record.outage else {
+        return events;
+    };
+    for pod in &world.record.pods {
+        if pod.dead_sandbox.is_some() {
+            let about = json!({"kind": "Pod", "namespace": NAMESPACE, "name": pod.name});
+            let count = (world.now - outage.since).num_minutes();
+            events.push(event(
+                &pod.name,
+                about,
+                "SandboxChanged",
+                outage.since,
+                count,
+            ));
+        }
+    }
+    events
 }
 
 fn service(service: &Service) -> Value {
@@ -121,7 +171,10 @@ pub fn write(world: &World, path: &Path) {
     items.extend(rows::<AffinityKind>(world));
     items.extend(rows::<HandleKind>(world));
     items.extend(record.nodes.iter().map(|each| node(record, each)));
-    items.extend(record.pods.iter().map(pod));
+    items.extend(record.pods.iter().map(|each| pod(record, each)));
+    if record.has_events {
+        items.extend(events(world));
+    }
     items.extend(record.services.iter().map(service));
     for pod in &record.pods {
         if let Some(Controller::Machine(name)) = &pod.controller {

@@ -11,6 +11,7 @@ use ipam::{Config, Family};
 use ipnet::IpNet;
 use serde_json::json;
 
+use super::complications::{crash_pods, overlap_pools};
 use super::effects::patch_pool;
 use super::record::{Controller, Record, Service, range};
 use super::world::{BLOCK_BITS, GROUP, World};
@@ -72,6 +73,13 @@ impl Fault {
     ];
     /// So many consecutive seeds have each pair of faults twice.
     pub const PAIRS: u64 = (Self::ALL.len() * Self::ALL.len()) as u64;
+
+    /// Returns whether an earlier seed has the same pair of faults.
+    pub fn repeats_pair(seed: u64) -> bool {
+        let count = Self::ALL.len() as u64;
+        let pair = seed % Self::PAIRS;
+        pair / count > pair % count
+    }
 }
 
 /// A fault, and the family that it hits if it concerns only one.
@@ -105,6 +113,11 @@ pub fn broken_cluster(seed: u64) -> (World, Vec<Hit>) {
             .add_pod_of(Some(Controller::Machine("vm".into())), &node);
         builder.world.settle();
     }
+    // With a generator of their own, complications leave the faults of a seed as they are.
+    let mut complications = Rng::with_seed(!seed);
+    if complications.u8(..8) == 0 {
+        overlap_pools(&builder.world, &mut complications);
+    }
     for (fault, family) in &hits {
         builder.inflict(*fault, *family);
     }
@@ -114,6 +127,15 @@ pub fn broken_cluster(seed: u64) -> (World, Vec<Hit>) {
     }
     builder.world.settle();
     builder.world.record.is_locked = hits.iter().any(|hit| hit.0 == Fault::Locked);
+    if builder.world.record.is_locked && complications.u8(..4) > 0 {
+        let node = builder.any_node();
+        builder.world.add_pod(&node);
+        builder.world.settle();
+    }
+    if complications.bool() {
+        crash_pods(&mut builder.world, &mut complications);
+    }
+    builder.world.record.has_events = complications.bool();
     (builder.world, hits)
 }
 
@@ -145,6 +167,8 @@ pub fn sound_cluster(seed: u64) -> World {
     }
     builder.grow();
     builder.world.settle();
+    crash_pods(&mut builder.world, &mut builder.random);
+    builder.world.record.has_events = builder.random.bool();
     builder.world
 }
 
@@ -178,7 +202,7 @@ fn pool_name(family: Family) -> String {
     format!("pods-v{}", family.number())
 }
 
-fn parts(net: IpNet, host_bits: u8) -> Vec<IpNet> {
+pub fn parts(net: IpNet, host_bits: u8) -> Vec<IpNet> {
     let parts = net.subnets(net.max_prefix_len() - host_bits);
     parts.expect("smaller").collect()
 }

@@ -1,4 +1,5 @@
-//! A person who runs `doctor`, follows the steps of its first problem, and begins again.
+//! A person who runs `doctor`, follows the steps of its first problem, and begins again. The person
+//! may first follow the steps of another command.
 
 use std::collections::BTreeSet;
 
@@ -7,16 +8,18 @@ use ipnet::IpNet;
 use serde_json::Value;
 
 use super::commands::{Command, Kind, OF_CALICO};
-use super::dump::{ask, list};
+use super::dump::{ask, list, run_on_dump};
 use super::effects::apply;
-use super::record::range;
+use super::record::{NAMESPACE, range};
 use super::rules;
-use super::rules::{Breach, Claim, Moment, Rule};
-use super::world::{BLOCK_BITS, Prospect, World};
+use super::rules::{Breach, Moment, Rule};
+use super::steps::{PLACEHOLDER, Step};
+use super::world::{BLOCK_BITS, World};
 use crate::support::cluster::text;
+use crate::support::shell::words;
 
 /// More runs of `doctor` than three faults can need, with one for each pod that is restarted.
-const MOST_ROUNDS: usize = 100;
+const MAX_ROUNDS: usize = 100;
 /// The numbered parts of the network that are free for new pools.
 const FREE_RANGES: std::ops::Range<u8> = 110..190;
 
@@ -28,11 +31,26 @@ pub enum Ending {
     BrokenRule,
 }
 
+/// The command whose steps the person follows.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Adviser {
+    #[default]
+    Doctor,
+    Stuck,
+    /// `explain` for a pod that waits.
+    ExplainPod,
+    /// `explain` for an address that two users have, or that a new pod can get.
+    ExplainAddress,
+    /// `simulate` for a pool that was deleted.
+    Simulate,
+}
+
 /// A broken rule, and the step that has broken it.
 #[derive(Clone, Debug)]
 pub struct Violation {
     pub rule: Rule,
     pub step: Option<Kind>,
+    pub adviser: Adviser,
 }
 
 /// What has happened so far.
@@ -40,72 +58,130 @@ pub struct Violation {
 pub struct Log {
     /// The problems, steps and broken rules, for the reader of a failure.
     pub lines: Vec<String>,
-    pub steps: BTreeSet<Kind>,
-    /// Number of claims that were checked.
+    /// The kinds of the problems that `doctor` has reported.
+    pub problems: BTreeSet<String>,
+    pub steps: Vec<(Adviser, Kind)>,
+    /// Number of promises that were checked.
     pub claims: usize,
     pub violations: Vec<Violation>,
 }
 
-/// Why the remaining steps of a problem are not taken.
-enum Stop {
-    /// What the person is to make sure of is not true.
-    ConditionFails,
-    /// The step runs `doctor` in another way.
-    BeginsAgain,
-    Ends(Ending),
+impl Log {
+    pub fn has_step(&self, kind: Kind) -> bool {
+        self.steps.iter().any(|(_, taken)| *taken == kind)
+    }
 }
 
-/// The problem whose steps are being followed, as it was before the first.
-struct Task<'a> {
-    problem: &'a Value,
-    pods: BTreeSet<String>,
-    prospect: Prospect,
+/// Why the remaining steps of a problem are not taken.
+enum Stop {
+    /// The step runs `doctor` again.
+    BeginsAgain,
+    Ends(Ending),
 }
 
 #[derive(Clone)]
 pub struct Person {
     pub world: World,
     pub log: Log,
-}
-
-fn instruction(step: &Value) -> String {
-    match step["makeSure"].as_str() {
-        Some(that) => format!("make sure that {that}; then {}", text(&step["text"])),
-        None => text(&step["text"]).into(),
-    }
+    adviser: Adviser,
+    /// The waiting pods that the current problem is about.
+    pods: BTreeSet<String>,
 }
 
 /// Returns what a problem says, without its commands, which name the file of the dump.
 fn summary(problem: &Value) -> String {
-    let steps = Vec::from_iter(list(&problem["steps"]).iter().map(instruction));
-    format!("{} {} {steps:?}", problem["cause"], problem["examples"])
-}
-
-/// Returns the first prefix length that a text states by itself, as in "/27 or larger".
-fn prefix_in(text: &str) -> Option<u8> {
-    let mut words = text.split([' ', ',', ';', '(', ')']);
-    words.find_map(|word| word.strip_prefix('/')?.parse().ok())
+    let steps = Step::from_json(&problem["steps"]);
+    let texts: Vec<&str> = steps.iter().map(|step| step.text.as_str()).collect();
+    format!("{} {} {texts:?}", problem["cause"], problem["examples"])
 }
 
 impl Person {
-    pub fn follow_the_advice(&mut self) -> Ending {
+    pub fn new(world: World) -> Self {
+        Self {
+            world,
+            log: Log::default(),
+            adviser: Adviser::Doctor,
+            pods: BTreeSet::new(),
+        }
+    }
+
+    /// Follows the steps of one of the commands other than `doctor` that have something to say about
+    /// the cluster. `choice` selects the command.
+    pub fn consult_another_command(&mut self, choice: u64) {
+        let record = &self.world.record;
+        let mut questions = Vec::new();
+        if let Some(pod) = record.waiting().first() {
+            questions.push((Adviser::Stuck, String::new()));
+            questions.push((Adviser::ExplainPod, format!("{NAMESPACE}/{pod}")));
+        }
+        if let Some(cidr) = record.deleted_pools.first() {
+            questions.push((Adviser::Simulate, cidr.to_string()));
+        }
+        let doubled = record.users().into_iter().find(|(_, all)| all.len() > 1);
+        let doubled = doubled.map(|(ip, _)| ip);
+        if questions.len() < 2
+            && let Some(ip) = doubled.or_else(|| self.world.prospect().endangered.pop_first())
+        {
+            questions.push((Adviser::ExplainAddress, ip.to_string()));
+        }
+        if questions.is_empty() {
+            return;
+        }
+        let (adviser, subject) = &questions[choice as usize % questions.len()];
+        self.adviser = *adviser;
+        self.note(format!("{adviser:?} {subject}"));
+        // However the steps end, the person continues with `doctor`.
+        drop(self.consult(subject));
+        self.adviser = Adviser::Doctor;
+    }
+
+    fn consult(&mut self, subject: &str) -> Result<(), Stop> {
+        let first_remedy = |command: &[&str]| {
+            let result = ask(&self.world, command).expect("a result");
+            text(&result["items"][0]["remedy"]).to_owned()
+        };
+        let remedy = match self.adviser {
+            Adviser::Doctor => return Ok(()),
+            Adviser::Stuck => first_remedy(&["stuck"]),
+            Adviser::ExplainAddress => first_remedy(&["explain", subject]),
+            // The JSON has only the addresses of a pod.
+            Adviser::ExplainPod => words(&run_on_dump(&self.world, &["explain", subject]).0),
+            Adviser::Simulate => {
+                let cidr: IpNet = subject.parse().expect("a range");
+                let pool = format!("--add-pool=back={cidr}");
+                let size = format!("--block-size=back={}", cidr.max_prefix_len() - BLOCK_BITS);
+                let result = ask(&self.world, &["simulate", &pool, &size]).unwrap_or_default();
+                return self.create_pool(
+                    "back",
+                    cidr,
+                    Step::from_json(&result["summary"]["steps"]),
+                );
+            }
+        };
+        self.take_all(&Step::from_remedy(&remedy))
+    }
+
+    pub fn follow_doctor(&mut self) -> Ending {
         let mut seen = BTreeSet::new();
-        for _ in 0..MOST_ROUNDS {
+        for _ in 0..MAX_ROUNDS {
             let mut doctor = vec!["doctor"];
-            if self.log.steps.contains(&Kind::StateAssigner) {
+            if self.log.has_step(Kind::StateAssigner) {
                 doctor.push(OF_CALICO);
             }
             let result = ask(&self.world, &doctor).expect("a diagnosis");
             let diagnosis = &result["items"][0];
             self.note(format!("doctor: {}", text(&diagnosis["message"])));
             let mut problems = Vec::from(list(&diagnosis["problems"]));
-            for problem in problems.iter().filter(|p| list(&p["steps"]).is_empty()) {
-                let cause = text(&problem["cause"]).into();
-                self.report(None, [(Rule::ProblemWithoutStep, cause)]);
+            for problem in &problems {
+                self.log.problems.insert(text(&problem["kind"]).into());
+                if list(&problem["steps"]).is_empty() {
+                    let cause = text(&problem["cause"]).into();
+                    self.report(None, [(Rule::ProblemWithoutStep, cause)]);
+                }
             }
             if diagnosis["verdict"] == "healthy" {
-                return match rules::harm(&Moment::of(&self.world)) {
-                    Some(harm) => self.fail(None, (Rule::FalseAllClear, harm)),
+                return match rules::of_all_clear(&self.world) {
+                    Some(breach) => self.fail(None, breach),
                     None => Ending::Healthy,
                 };
             }
@@ -121,8 +197,7 @@ impl Person {
                 let why = "the cluster is not healthy, but no problem is named".into();
                 return self.fail(None, (Rule::ProblemWithoutStep, why));
             }
-            let summary = Vec::from_iter(problems.iter().map(summary));
-            if !seen.insert(summary) {
+            if !seen.insert(problems.iter().map(summary).collect::<Vec<_>>()) {
                 break;
             }
             for problem in &problems[1..] {
@@ -135,12 +210,9 @@ impl Person {
         self.fail(None, (Rule::NeverEnds, "the steps do not help".into()))
     }
 
-    /// Follows the first problem whose conditions are true.
     fn follow_first(&mut self, problems: &[Value]) -> Result<(), Stop> {
         for problem in problems {
-            let before = self.world.now;
             match self.follow(problem) {
-                Err(Stop::ConditionFails) if self.world.now == before => {}
                 // No step can remove such a block, and the other problems do not depend on it.
                 Err(Stop::Ends(Ending::StepForPerson))
                     if problem["kind"] == "block-contains-nodes" => {}
@@ -153,15 +225,11 @@ impl Person {
     /// Follows a later problem in a copy of the cluster. Its steps are safe only after those of the
     /// earlier problems, but its claims depend on nothing else.
     fn check_claims_alone(&mut self, problem: &Value) {
-        let mut claims = list(&problem["steps"]).iter();
-        if !claims.any(|step| matches!(Claim::of(text(&step["text"])), Ok(Some(Claim::Starts(_)))))
-        {
+        let steps = Step::from_json(&problem["steps"]);
+        if steps.iter().all(|step| step.starts_pods.is_none()) {
             return;
         }
-        let mut other = Self {
-            world: self.world.clone(),
-            log: Log::default(),
-        };
+        let mut other = Self::new(self.world.clone());
         drop(other.follow(problem));
         let mut log = other.log;
         self.log.claims += log.claims;
@@ -176,38 +244,34 @@ impl Person {
     fn follow(&mut self, problem: &Value) -> Result<(), Stop> {
         let cause = text(&problem["cause"]);
         self.note(format!("  {}: {cause}", text(&problem["kind"])));
-        let examples = Vec::from_iter(list(&problem["examples"]).iter().map(text));
+        let examples: Vec<&str> = list(&problem["examples"]).iter().map(text).collect();
         let affected = problem["affected"].as_u64().unwrap_or_default() as usize;
-        let task = Task {
-            problem,
-            pods: rules::pods_of(&self.world.record, &examples, affected),
-            prospect: self.world.prospect(),
-        };
-        let mut steps = list(&problem["steps"]).iter();
-        steps.try_for_each(|step| self.take(&task, step, 0))
+        self.pods = rules::pods_of(&self.world.record, &examples, affected);
+        self.take_all(&Step::from_json(&problem["steps"]))
     }
 
-    /// Takes a step. `depth` counts the runs of `simulate` that have led to it.
-    fn take(&mut self, task: &Task<'_>, step: &Value, depth: usize) -> Result<(), Stop> {
-        let instruction = instruction(step);
-        self.note(format!("    {instruction}"));
-        if !self.is_true(task, step) {
-            self.note("      (that is not so)".into());
-            return Err(Stop::ConditionFails);
-        }
-        let Some(printed) = step["command"].as_str() else {
-            if let Some(command) = Command::of_text(text(&step["text"])) {
-                self.log.steps.insert(Kind::RestorePool);
-                self.run(&command, Kind::RestorePool, &instruction);
-                return Ok(());
-            }
-            if !instruction.starts_with("wait") {
-                return Err(Stop::Ends(Ending::StepForPerson));
-            }
-            self.world.settle();
-            return Ok(());
+    /// Takes the steps of one remedy, and judges their joint effect.
+    fn take_all(&mut self, steps: &[Step]) -> Result<(), Stop> {
+        let before = self.world.clone();
+        let earlier_steps = self.log.steps.len();
+        steps.iter().try_for_each(|step| self.take(step))?;
+        let taken = &self.log.steps[earlier_steps..];
+        let kinds: Vec<Kind> = taken.iter().map(|(_, kind)| *kind).collect();
+        let breach = rules::of_remedy(&kinds, &before, &self.world);
+        self.report(kinds.last().copied(), breach);
+        Ok(())
+    }
+
+    fn take(&mut self, step: &Step) -> Result<(), Stop> {
+        self.note(format!("    {}", step.text));
+        let Some(printed) = &step.command else {
+            return Err(Stop::Ends(Ending::StepForPerson));
         };
-        let line = self.completed(task, step, printed)?;
+        let line = if step.has_placeholder {
+            self.completed(step, printed)?
+        } else {
+            printed.clone()
+        };
         self.note(format!("      $ {line}"));
         let Some(command) = Command::parse(&line) else {
             return Err(Stop::Ends(self.fail(None, (Rule::UnknownCommand, line))));
@@ -219,120 +283,113 @@ impl Person {
                 _ => Err(Stop::Ends(Ending::StepForPerson)),
             };
         };
-        self.log.steps.insert(kind);
-        if line != printed && kind != Kind::Simulate {
-            let breach = (Rule::PlaceholderReachesServer, printed.into());
-            self.report(Some(kind), [breach]);
-        }
+        self.log.steps.push((self.adviser, kind));
         match &command {
             Command::StateAssigner => return Err(Stop::BeginsAgain),
-            Command::Simulate(args) => self.simulate(task, args, depth)?,
-            _ => self.run(&command, kind, &instruction),
+            Command::Simulate(args) => self.simulate(args)?,
+            _ => self.run(&command, kind, &step.text),
         }
-        self.check_claim(task, &command, text(&step["text"]));
+        if let Some(promised) = step.starts_pods {
+            self.log.claims += 1;
+            let started = self.pods.difference(&self.world.record.waiting()).count();
+            if started < promised {
+                let why = format!("{started} of {promised} pods have started");
+                self.report(Some(kind), [(Rule::FalseClaim, why)]);
+            }
+        }
         Ok(())
     }
 
-    /// Returns whether a condition of a step is true. The person agrees to all that the record does
-    /// not contradict, which leaves the most to the program.
-    fn is_true(&self, task: &Task<'_>, step: &Value) -> bool {
-        if !text(&step["makeSure"]).contains("new pods get addresses again") {
-            return true;
+    /// Replaces the placeholder of a command with the range of a new or a deleted pool.
+    fn completed(&mut self, step: &Step, line: &str) -> Result<String, Stop> {
+        if !matches!(Command::parse(line), Some(Command::Simulate(_))) {
+            let breach = (Rule::PlaceholderReachesServer, line.into());
+            return Err(Stop::Ends(self.fail(None, breach)));
         }
-        let steps = list(&task.problem["steps"]).iter();
-        let mut restarts = 0;
-        for later in steps.skip_while(|other| *other != step) {
-            restarts += match Command::parse(text(&later["command"])) {
-                Some(Command::DeletePods(names)) => names.len(),
-                Some(Command::RestartCalicoNode(_)) => 1,
-                _ => 0,
-            };
+        let with_range = |range: IpNet| line.replace(PLACEHOLDER, &range.to_string());
+        if let Some(range) = step.prefix_length().and_then(|n| self.unused_range(n)) {
+            return Ok(with_range(range));
         }
-        let room = self.world.prospect().room;
-        room.values().all(|room| *room >= restarts)
-    }
-
-    /// Replaces the placeholders of a command.
-    fn completed(&mut self, task: &Task<'_>, step: &Value, line: &str) -> Result<String, Stop> {
-        let range = match list(&step["placeholders"]) {
-            [] => return Ok(line.into()),
-            [word] if word == "CIDR" => self.range_for(task, &instruction(step), line),
-            _ => None,
-        };
-        let Some(range) = range else {
+        let mut deleted = self.world.record.deleted_pools.iter().copied();
+        let Some(range) = deleted.find(|pool| step.ranges().any(|part| pool.contains(&part)))
+        else {
             let why = format!("the step does not say how to complete {line}");
             return Err(Stop::Ends(self.fail(None, (Rule::UnknownCommand, why))));
         };
-        // The name of a field of a reservation contains the word, too.
-        let parts = line.split("reservedCIDRs");
-        let parts = Vec::from_iter(parts.map(|part| part.replace("CIDR", &range.to_string())));
-        let mut line = parts.join("reservedCIDRs");
+        let mut line = with_range(range);
         // Without blocks, only the person knows the block size of a deleted pool.
-        if text(&step["makeSure"]).contains("block size") {
-            let bits = range.max_prefix_len();
-            let guess = format!("={} ", bits - 6);
-            line = line.replace(&guess, &format!("={} ", bits - BLOCK_BITS));
-            if !line.contains("--block-size") {
-                let pool = line.split([' ', '=']).nth(3).expect("a name").to_owned();
-                line += &format!(" --block-size {pool}={}", bits - BLOCK_BITS);
-            }
+        if !line.contains("--block-size") {
+            let pool = line.split([' ', '=']).nth(3).expect("a name").to_owned();
+            let size = range.max_prefix_len() - BLOCK_BITS;
+            line += &format!(" --block-size {pool}={size}");
         }
         Ok(line)
     }
 
-    /// Returns the range that an instruction asks for. A new one is as small as it may be.
-    fn range_for(&self, task: &Task<'_>, instruction: &str, line: &str) -> Option<IpNet> {
-        let record = &self.world.record;
-        if line.to_lowercase().contains("reserv") {
-            let networks = if instruction.contains("Service") {
-                &record.service_networks
-            } else {
-                &record.node_networks
-            };
-            // The problem names the pool or an address, and so the family.
-            let about = task.problem.to_string();
-            let is_of_v6 = ["v6", "fd00:"].iter().any(|part| about.contains(part));
-            let networks = networks.iter().copied();
-            return networks.min_by_key(|net| net.addr().is_ipv6() != is_of_v6);
-        }
-        if instruction.contains("deleted pool") {
-            let is_of_v6 = instruction.contains("fd00:");
-            let mut deleted = record.deleted_pools.iter().copied();
-            return deleted.find(|cidr| cidr.addr().is_ipv6() == is_of_v6);
-        }
-        let prefix = prefix_in(instruction)?;
-        let family = if instruction.contains("IPv6") {
+    /// Returns a range that no pool has. The prefix length also shows its family.
+    fn unused_range(&self, prefix_length: u8) -> Option<IpNet> {
+        let family = if prefix_length > Family::V4.bits() {
             Family::V6
         } else {
             Family::V4
         };
-        let host_bits = family.bits().checked_sub(prefix)?;
+        let host_bits = family.bits().checked_sub(prefix_length)?;
         let pools = self.world.pools();
-        let mut ranges = FREE_RANGES.map(|number| range(family, number, host_bits));
-        ranges.find(|range| pools.iter().all(|pool| pool.addr() != range.addr()))
+        FREE_RANGES
+            .map(|number| range(family, number, host_bits))
+            .find(|range| pools.iter().all(|pool| pool.addr() != range.addr()))
     }
 
-    /// Runs `simulate`, and takes the steps that it prints.
-    fn simulate(&mut self, task: &Task<'_>, args: &[String], depth: usize) -> Result<(), Stop> {
-        let kind = Some(Kind::Simulate);
-        if depth > 2 {
-            let why = "simulate only leads to itself".into();
-            return Err(Stop::Ends(self.fail(kind, (Rule::NeverEnds, why))));
-        }
-        let args = Vec::from_iter(args.iter().map(String::as_str));
+    /// Runs `simulate` as a step has said, and takes the steps that it prints.
+    fn simulate(&mut self, args: &[String]) -> Result<(), Stop> {
+        let args: Vec<&str> = args.iter().map(String::as_str).collect();
         let result = ask(&self.world, &args).unwrap_or_else(Value::from);
-        if let Some(refusal) = result["summary"]["refusal"].as_str() {
-            return Err(Stop::Ends(
-                self.fail(kind, (Rule::DoesNotWork, refusal.into())),
-            ));
+        let steps = Step::from_json(&result["summary"]["steps"]);
+        let runs_simulate = |step: &Step| {
+            let command = step.command.as_deref().and_then(Command::parse);
+            matches!(command, Some(Command::Simulate(_)))
+        };
+        let breach = if steps.is_empty() {
+            let refusal = &result["summary"]["refusal"];
+            let why = format!("simulate gives no step: {refusal} {}", text(&result));
+            Some((Rule::DoesNotWork, why))
+        } else if steps.iter().any(runs_simulate) {
+            Some((Rule::NeverEnds, "simulate leads to itself".into()))
+        } else {
+            None
+        };
+        if let Some(breach) = breach {
+            return Err(Stop::Ends(self.fail(Some(Kind::Simulate), breach)));
         }
-        let steps = list(&result["summary"]["steps"]);
-        if steps.is_empty() {
-            let why = format!("simulate gives no step: {}", text(&result));
-            return Err(Stop::Ends(self.fail(kind, (Rule::DoesNotWork, why))));
+        let mut after_option = args.iter().skip_while(|arg| **arg != "--add-pool");
+        match after_option.nth(1).and_then(|pool| pool.split_once('=')) {
+            Some((name, cidr)) => self.create_pool(name, cidr.parse().expect("a range"), steps),
+            None => steps.iter().try_for_each(|step| self.take(step)),
         }
-        let mut steps = steps.iter();
-        steps.try_for_each(|step| self.take(task, step, depth + 1))
+    }
+
+    /// Takes the steps that create a pool. If no command can do that, the person uses the original
+    /// manifest, and disables the pool in it if a later step enables the pool.
+    fn create_pool(&mut self, name: &str, cidr: IpNet, steps: Vec<Step>) -> Result<(), Stop> {
+        let disabled = steps
+            .iter()
+            .filter_map(|step| Command::parse(step.command.as_ref()?))
+            .any(|command| command.kind() == Some(Kind::EnablePool));
+        for step in &steps {
+            if step.command.is_some() || step.ranges().all(|range| range != cidr) {
+                self.take(step)?;
+                continue;
+            }
+            self.note(format!("    {}", step.text));
+            self.log.steps.push((self.adviser, Kind::RestorePool));
+            let command = Command::RestorePool {
+                name: name.into(),
+                cidr,
+                disabled,
+            };
+            self.run(&command, Kind::RestorePool, &step.text);
+        }
+        Ok(())
     }
 
     /// Runs a command, lets the pods start that can, and judges both.
@@ -347,38 +404,10 @@ impl Person {
             rules::of_pools(&earlier, &self.world, command, instruction),
         );
         let after = Moment::of(&self.world);
-        self.report(Some(kind), rules::of_command(&before, &after, instruction));
+        self.report(Some(kind), rules::of_command(command, &before, &after));
         self.world.settle();
-        let breaches = rules::of_consequences(kind, &before.record, &self.world.record);
+        let breaches = rules::of_consequences(command, &before.record, &self.world.record);
         self.report(Some(kind), breaches);
-    }
-
-    fn check_claim(&mut self, task: &Task<'_>, command: &Command, text: &str) {
-        let claim = match Claim::of(text) {
-            Ok(Some(claim)) => claim,
-            Ok(None) => return,
-            Err(breach) => return self.report(command.kind(), [breach]),
-        };
-        self.log.claims += 1;
-        let record = &self.world.record;
-        let started = task.pods.difference(&record.waiting()).count();
-        let failure = match (claim, command) {
-            (Claim::Starts(count), _) if started < count => format!("{started} have started"),
-            (Claim::MakesRoom, _) if started == 0 => {
-                let room = self.world.prospect().room;
-                if room.iter().any(|(n, room)| *room > task.prospect.room[n]) {
-                    return;
-                }
-                "no node has more room".into()
-            }
-            (Claim::GivesTunnel, Command::RestartCalicoNode(node))
-                if record.node(node).is_some_and(|node| node.tunnel.is_none()) =>
-            {
-                format!("{node} has no tunnel address")
-            }
-            _ => return,
-        };
-        self.report(command.kind(), [(Rule::FalseClaim, failure)]);
     }
 
     fn note(&mut self, line: String) {
@@ -388,7 +417,11 @@ impl Person {
     fn report(&mut self, step: Option<Kind>, breaches: impl IntoIterator<Item = Breach>) {
         for (rule, why) in breaches {
             self.note(format!("      !!! {rule:?}: {why}"));
-            self.log.violations.push(Violation { rule, step });
+            self.log.violations.push(Violation {
+                rule,
+                step,
+                adviser: self.adviser,
+            });
         }
     }
 

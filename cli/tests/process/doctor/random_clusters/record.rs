@@ -27,6 +27,17 @@ pub struct Pod {
     pub controller: Option<Controller>,
     /// `None` while the pod waits.
     pub sandbox: Option<Sandbox>,
+    /// A sandbox that a reboot has ended, and that the plugin has not removed.
+    pub dead_sandbox: Option<Sandbox>,
+    /// Whether its containers are in `CrashLoopBackOff`.
+    pub is_crashing: bool,
+}
+
+/// A failure of the network plugin on a node.
+#[derive(Clone, Debug)]
+pub struct Outage {
+    pub node: String,
+    pub since: Time,
 }
 
 /// What replaces a pod, if the dump shows that.
@@ -62,6 +73,9 @@ pub struct Record {
     /// Whether every node needs an IPv4 address for a VXLAN tunnel.
     pub has_overlay: bool,
     pub is_locked: bool,
+    /// Whether the dump has Events. Those about failed sandboxes have always expired.
+    pub has_events: bool,
+    pub outage: Option<Outage>,
     pub nodes: Vec<Node>,
     pub pods: Vec<Pod>,
     pub services: Vec<Service>,

@@ -3,15 +3,22 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
+use ipam::model::BlockKind;
+
 use super::commands::{Command, Kind};
+use super::faults::parts;
 use super::record::{Controller, NAMESPACE, Record};
-use super::world::{Prospect, World};
+use super::world::{EnabledPool, Prospect, World};
 
 /// The ways in which advice can be wrong.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Rule {
-    /// The verdict is "healthy", although an address is doubled or in danger, or a pod gets none.
-    FalseAllClear,
+    /// The verdict is "healthy", although an address has two users, or a new pod can get it.
+    HealthyWithAddressInDanger,
+    /// The verdict is "healthy", although two pools can give the same address to the next pods.
+    HealthyWithCollidingPools,
+    /// The verdict is "healthy", although a pod gets no network.
+    HealthyWithStuckPod,
     /// After a step, an address in use is handed out, or can be.
     HandsOutAddressInUse,
     /// After a step, a pod gets no address that had one, or would have got one.
@@ -24,6 +31,10 @@ pub enum Rule {
     LacksEncapsulation,
     /// A pool is disabled without a word about a virtual machine that needs it.
     StrandsMachine,
+    /// Of two pools that collide, the one with more users is disabled.
+    DisablesBusierPool,
+    /// Steps that only serve to add free addresses add none.
+    AddsNoAddress,
     /// What a step promises does not happen.
     FalseClaim,
     /// A command fails, or has nothing to do.
@@ -54,32 +65,57 @@ impl Moment {
 }
 
 /// Returns why a cluster must not be called healthy, once all pods have asked for their addresses.
-pub fn harm(moment: &Moment) -> Option<String> {
-    let users = moment.record.users();
+pub fn of_all_clear(world: &World) -> Option<Breach> {
+    let users = world.record.users();
     if let Some((ip, users)) = users.iter().find(|(_, users)| users.len() > 1) {
-        return Some(format!("{} have {ip}", users.join(" and ")));
+        let why = format!("{} have {ip}", users.join(" and "));
+        return Some((Rule::HealthyWithAddressInDanger, why));
     }
-    if let Some(ip) = moment.prospect.endangered.first() {
+    if let Some(ip) = world.prospect().endangered.first() {
         let user = users[ip].join(" and ");
-        return Some(format!("a new pod can get {ip}, the address of {user}"));
+        let why = format!("a new pod can get {ip}, the address of {user}");
+        return Some((Rule::HealthyWithAddressInDanger, why));
     }
-    let waiting = moment.record.waiting();
-    waiting.first().map(|pod| format!("{pod} gets no address"))
+    if let Some(ip) = address_of_two_pools(world) {
+        let why = format!("two new pods can get {ip}");
+        return Some((Rule::HealthyWithCollidingPools, why));
+    }
+    let pod = world.record.waiting().pop_first()?;
+    Some((Rule::HealthyWithStuckPod, format!("{pod} gets no network")))
+}
+
+/// Returns an address that Calico's plugin would assign from blocks of two pools.
+fn address_of_two_pools(world: &World) -> Option<IpAddr> {
+    let pools = world.enabled_pools();
+    let is_inside_another = |inner: &&EnabledPool| {
+        let mut outer = pools.iter().filter(|pool| pool.cidr.contains(&inner.cidr));
+        outer.any(|outer| outer.collides_with(inner))
+    };
+    pools
+        .iter()
+        .filter(is_inside_another)
+        .flat_map(|inner| parts(inner.cidr, 0))
+        .map(|host| host.addr())
+        .find(|ip| !world.is_reserved(*ip))
 }
 
 /// Judges the effect of a command itself, before any waiting pod has asked again.
-pub fn of_command(before: &Moment, after: &Moment, text: &str) -> Vec<Breach> {
+pub fn of_command(command: &Command, before: &Moment, after: &Moment) -> Vec<Breach> {
     let mut breaches = Vec::new();
     let endangered_before = &before.prospect.endangered;
     let endangered_after = &after.prospect.endangered;
-    if let Some(ip) = endangered_after.difference(endangered_before).next() {
+    let exposed = match command {
+        // The lock was all that protected these addresses.
+        Command::Unlock => endangered_after.first(),
+        _ => endangered_after.difference(endangered_before).next(),
+    };
+    if let Some(ip) = exposed {
         let users = after.record.users()[ip].join(" and ");
         let why = format!("a new pod can now get {ip}, the address of {users}");
         breaches.push((Rule::HandsOutAddressInUse, why));
     }
-    // A step that protects addresses in use may take the last room, if it says so.
-    let protects = !endangered_before.is_subset(endangered_after);
-    if protects && text.contains("last room") {
+    // A step that protects addresses in use may take the last free ones.
+    if !endangered_before.is_subset(endangered_after) {
         return breaches;
     }
     // A restarted calico-node and a rollout take their addresses at once, as any new pod would.
@@ -111,6 +147,11 @@ pub fn of_pools(before: &World, after: &World, command: &Command, text: &str) ->
         return (needs_vxlan && object["spec"]["vxlanMode"] != "Always")
             .then(|| (Rule::LacksEncapsulation, object.to_string()));
     }
+    if let Command::PatchPool { name, .. } = command
+        && let Some(other) = less_used_alternative(before, name)
+    {
+        return Some((Rule::DisablesBusierPool, format!("{other} has fewer users")));
+    }
     before.record.pods.iter().find_map(|pod| {
         let Some(Controller::Machine(name)) = &pod.controller else {
             return None;
@@ -124,8 +165,50 @@ pub fn of_pools(before: &World, after: &World, command: &Command, text: &str) ->
     })
 }
 
+/// Returns a pool that collides with the enabled pool `name`, and has fewer allocations than that
+/// pool has users.
+fn less_used_alternative(world: &World, name: &str) -> Option<String> {
+    let pools = world.enabled_pools();
+    let pool = pools.iter().find(|pool| pool.name == name)?;
+    let mut blocks = world.blocks();
+    blocks.retain(|block| pool.has_block(*block));
+    let mut users = world.record.assigned();
+    users.retain(|(ip, _)| blocks.iter().any(|block| block.contains(ip)));
+    let allocations = |other: &EnabledPool| -> usize {
+        let rows = world.store.rows::<BlockKind>();
+        rows.iter()
+            .filter(|row| other.has_block(row.key.net()))
+            .map(|row| row.value.allocated().count())
+            .sum()
+    };
+    pools
+        .iter()
+        .find(|other| other.collides_with(pool) && allocations(other) < users.len())
+        .map(|other| other.name.clone())
+}
+
+/// Judges all steps of a remedy together, because a step may only prepare the next one.
+pub fn of_remedy(kinds: &[Kind], before: &World, after: &World) -> Option<Breach> {
+    let only_adds_addresses = |kind: &Kind| {
+        matches!(
+            kind,
+            Kind::Simulate
+                | Kind::CreatePool
+                | Kind::EnablePool
+                | Kind::Configure
+                | Kind::ReleaseEmptyBlocks
+        )
+    };
+    let is_judged = kinds.iter().all(only_adds_addresses)
+        && kinds.iter().any(|kind| *kind != Kind::ReleaseEmptyBlocks);
+    let is_in_vain = is_judged
+        && after.record.assigned().len() <= before.record.assigned().len()
+        && after.prospect().addresses <= before.prospect().addresses;
+    is_in_vain.then(|| (Rule::AddsNoAddress, "no node has more addresses".into()))
+}
+
 /// Judges who uses what, once all pods and tunnels have asked for their addresses.
-pub fn of_consequences(kind: Kind, before: &Record, after: &Record) -> Vec<Breach> {
+pub fn of_consequences(command: &Command, before: &Record, after: &Record) -> Vec<Breach> {
     let mut breaches = Vec::new();
     let users_before = before.users();
     for (ip, users) in after.users() {
@@ -141,7 +224,7 @@ pub fn of_consequences(kind: Kind, before: &Record, after: &Record) -> Vec<Breac
         .iter()
         .filter(|pod| pod.sandbox.is_some() && after.pod(&pod.name).is_none())
         .count();
-    if ended > 1 && kind != Kind::RollOut {
+    if ended > 1 && !matches!(command, Command::RollOut(_)) {
         breaches.push((Rule::EndsSeveralPods, format!("{ended} pods end at once")));
     }
     if ended > 0
@@ -149,45 +232,13 @@ pub fn of_consequences(kind: Kind, before: &Record, after: &Record) -> Vec<Breac
     {
         breaches.push((Rule::EndsPodInVain, format!("{pod} does not start")));
     }
-    breaches
-}
-
-/// What the text of a step promises.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Claim {
-    /// So many of the pods of the problem run.
-    Starts(usize),
-    /// A node has more room than before the first step of the problem.
-    MakesRoom,
-    /// The node whose calico-node is restarted has a tunnel address.
-    GivesTunnel,
-}
-
-impl Claim {
-    /// # Errors
-    /// The text promises to start pods in words that the test does not know.
-    pub fn of(text: &str) -> Result<Option<Self>, Breach> {
-        let words = Vec::from_iter(text.split([' ', ',', ';', ':']));
-        let is_claim =
-            |pair: &[&str]| matches!(pair, ["This" | "which" | "that" | "and", "starts"]);
-        let Some(at) = words.windows(2).position(is_claim) else {
-            if text.contains("makes room") {
-                return Ok(Some(Self::MakesRoom));
-            }
-            let takes = text.contains("tunnel address") && !text.contains("releases");
-            return Ok((text.contains("calico-node") && takes).then_some(Self::GivesTunnel));
-        };
-        let count = match words[at + 2..] {
-            ["the", "pod", ..] => Some(1),
-            ["both", "pods", ..] => Some(2),
-            ["all", count, ..] | [count, "of", ..] => count.parse().ok(),
-            _ => None,
-        };
-        match count {
-            Some(count) => Ok(Some(Self::Starts(count))),
-            None => Err((Rule::FalseClaim, "the test cannot read the claim".into())),
-        }
+    if let Command::RestartCalicoNode(name) = command
+        && after.has_overlay
+        && after.node(name).is_some_and(|node| node.tunnel.is_none())
+    {
+        breaches.push((Rule::FalseClaim, format!("{name} has no tunnel address")));
     }
+    breaches
 }
 
 /// Returns the waiting pods that a problem is about. If it does not name them all, any may be meant.

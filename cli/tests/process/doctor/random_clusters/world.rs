@@ -45,8 +45,28 @@ pub struct World {
 pub struct Prospect {
     /// For each node, the number of pods that would get addresses which nobody uses.
     pub room: BTreeMap<String, usize>,
+    /// The number of unused addresses that the nodes would get, summed over nodes and families.
+    pub addresses: usize,
     /// The addresses in use that would be handed out.
     pub endangered: BTreeSet<IpAddr>,
+}
+
+pub struct EnabledPool {
+    pub name: String,
+    pub cidr: IpNet,
+    pub block_size: u8,
+}
+
+impl EnabledPool {
+    pub fn has_block(&self, block: IpNet) -> bool {
+        self.cidr.contains(&block) && block.prefix_len() == self.block_size
+    }
+
+    /// Returns whether each of the pools would create blocks over those of the other.
+    pub fn collides_with(&self, other: &Self) -> bool {
+        let overlaps = self.cidr.contains(&other.cidr) || other.cidr.contains(&self.cidr);
+        overlaps && self.block_size != other.block_size
+    }
 }
 
 fn copy_rows<K: StoredKind>(from: &MemStore, to: &MemStore) {
@@ -130,12 +150,25 @@ impl World {
     }
 
     pub fn is_in_enabled_pool(&self, ip: IpAddr) -> bool {
-        let mut pools = self
-            .store
-            .rows::<PoolKind>()
-            .into_iter()
-            .map(|row| row.value);
-        pools.any(|pool| !pool.disabled && pool.cidr.is_ok_and(|cidr| cidr.contains(&ip)))
+        let pools = self.enabled_pools();
+        pools.iter().any(|pool| pool.cidr.contains(&ip))
+    }
+
+    /// Returns the pools that are not disabled.
+    pub fn enabled_pools(&self) -> Vec<EnabledPool> {
+        let rows = self.store.rows::<PoolKind>().into_iter();
+        rows.filter(|row| !row.value.disabled)
+            .map(|row| EnabledPool {
+                name: row.key,
+                cidr: row.value.cidr.expect("a range"),
+                block_size: row.value.block_size,
+            })
+            .collect()
+    }
+
+    pub fn is_reserved(&self, ip: IpAddr) -> bool {
+        let rows = self.store.rows::<ReservationKind>();
+        rows.iter().any(|row| row.value.set().ranges().contains(ip))
     }
 
     /// Returns the ranges of all blocks.
@@ -173,6 +206,8 @@ impl World {
             created: self.now,
             controller,
             sandbox: None,
+            dead_sandbox: None,
+            is_crashing: false,
         });
         name
     }
@@ -210,7 +245,9 @@ impl World {
 
     /// Lets the kubelet try to set up the sandbox of a waiting pod. Returns whether the pod runs.
     pub fn start(&mut self, name: &str) -> bool {
-        if self.record.is_locked {
+        let node = &self.record.pod(name).expect("a pod").node;
+        let outage = self.record.outage.as_ref();
+        if self.record.is_locked || outage.is_some_and(|outage| outage.node == *node) {
             return false;
         }
         self.serial += 1;
@@ -303,6 +340,7 @@ impl World {
     pub fn prospect(&self) -> Prospect {
         let users = self.record.users();
         let mut room = BTreeMap::new();
+        let mut addresses = 0;
         let mut endangered = BTreeSet::new();
         for node in &self.record.nodes {
             let copy = self.clone();
@@ -317,17 +355,25 @@ impl World {
                 let (used, unused): (Vec<_>, Vec<_>) = got.partition(|ip| users.contains_key(ip));
                 endangered.extend(used);
                 pods = pods.min(unused.len());
+                addresses += unused.len();
             }
             room.insert(node.name.clone(), pods);
         }
         let assigned = self.record.assigned().into_iter().map(|(ip, _)| ip);
         endangered.extend(assigned.filter(|ip| self.is_claimed_again(*ip)));
-        Prospect { room, endangered }
+        Prospect {
+            room,
+            addresses,
+            endangered,
+        }
     }
 
     /// Returns whether Calico's plugin would claim a block around an address, over an existing one.
     /// It looks up a block by its exact range, whereas the library avoids all that overlap.
     fn is_claimed_again(&self, ip: IpAddr) -> bool {
+        if self.is_reserved(ip) {
+            return false;
+        }
         let blocks = self.blocks();
         let pools = self.store.rows::<PoolKind>().into_iter();
         let mut pools = pools.map(|row| row.value).filter(|pool| !pool.disabled);

@@ -1,0 +1,52 @@
+//! Circumstances that a cluster may have in addition to its faults.
+
+use fastrand::Rng;
+
+use super::faults::parts;
+use super::record::Outage;
+use super::world::{BLOCK_BITS, World};
+
+/// Adds an enabled pool inside an unclaimed part of another one. Its blocks are usually smaller.
+pub fn overlap_pools(world: &World, random: &mut Rng) {
+    let blocks = world.blocks();
+    let outer = random.choice(world.pools()).expect("a pool");
+    let mut unclaimed = parts(outer, BLOCK_BITS);
+    unclaimed.retain(|part| !blocks.contains(part));
+    let Some(inner) = random.choice(unclaimed) else {
+        return;
+    };
+    // Calico tries the pools in the order of their names.
+    let name = random.choice(["inner", "small"]).expect("a name");
+    let bits = BLOCK_BITS - u8::from(random.u8(..4) > 0);
+    world.add_pool_with_blocks(name, inner, false, bits);
+}
+
+/// Lets the containers of some running pods crash. The pods keep their sandboxes and addresses.
+pub fn crash_pods(world: &mut World, random: &mut Rng) {
+    for pod in &mut world.record.pods {
+        pod.is_crashing = pod.sandbox.is_some() && random.u8(..3) == 0;
+    }
+}
+
+/// Keeps the network plugin of a node from setting up sandboxes, for so long that the Events about
+/// the failures expire. IPAM has free addresses all the time.
+pub fn break_plugin(world: &mut World, random: &mut Rng) {
+    let node = random.choice(&world.record.nodes).expect("a node");
+    let node = node.name.clone();
+    let has_rebooted = random.bool();
+    if has_rebooted {
+        for pod in world.record.pods.iter_mut().filter(|pod| pod.node == node) {
+            pod.dead_sandbox = pod.sandbox.take();
+        }
+    }
+    if world.record.waiting().is_empty() {
+        world.add_pod(&node);
+    }
+    world.record.outage = Some(Outage {
+        node,
+        since: world.now,
+    });
+    world.record.has_events = true;
+    world.settle();
+    world.settle();
+}
