@@ -41,7 +41,7 @@ use ipam::model::PoolKind;
 use ipnet::IpNet;
 
 use self::users::{Protection, Subject, User};
-use crate::pending::pods_of;
+use crate::pending::{nodes_of_waiting_pods, pods_of};
 use crate::{Facts, Step};
 
 pub(crate) use self::change::{Change, Setting};
@@ -289,9 +289,14 @@ pub fn creation_steps(
     let Some(trial) = Trial::new(facts) else {
         return Ok(Trial::ask_doctor());
     };
+    // A new pool may start pods that take an address of their other IP family from an old pool.
+    let starts_pods = !pools.is_empty() && !nodes_of_waiting_pods(facts).is_empty();
     let take_all = |changes: &[Change]| {
         let mut trial = trial.clone();
         let mut steps = Vec::new();
+        if starts_pods {
+            steps.extend(trial.protect_all().unwrap_or_default());
+        }
         for change in changes {
             steps.extend(trial.take(change.clone())?);
         }

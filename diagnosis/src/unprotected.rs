@@ -10,6 +10,8 @@ use ipnet::IpNet;
 use crate::trial::{Harm, Trial, check_reservation, despite};
 use crate::{Affected, Area, Command, Facts, Problem, ProblemKind, Severity, Step, changes};
 
+const PROTECT_FIRST: &str = "first follow the steps that protect the addresses in use";
+
 /// Returns the problem, if the findings show it. `protect` returns the steps for its cases,
 /// and is given the cost of their adoption.
 pub(crate) fn problems(
@@ -117,8 +119,15 @@ pub(crate) fn adoption_step(text: String, are_pods_read: bool) -> Step {
     if are_pods_read {
         Step::run(text, changes::adopt())
     } else {
-        Step::ask_doctor("first follow the steps for the addresses in use without an allocation")
+        Step::ask_doctor(PROTECT_FIRST)
     }
+}
+
+/// Returns the steps after which no new pod gets an address that is in use.
+pub(crate) fn protection(facts: &Facts<'_>) -> Vec<Step> {
+    Trial::new(facts)
+        .and_then(|mut trial| trial.protect_all())
+        .unwrap_or_else(|| vec![Step::ask_doctor(PROTECT_FIRST)])
 }
 
 /// Returns `adopt` if it is known to protect all of these addresses, and otherwise `doctor`.

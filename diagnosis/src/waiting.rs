@@ -128,7 +128,38 @@ impl Waiting {
         pods.retain(|pod| pod.is_selected(facts.cache, &select));
         let forecast = facts.forecast();
         let explained = try_all(facts, &forecast, requests, &mut shortages, &pods);
-        Self::group(facts, &forecast, &shortages, &pods, explained)
+        let mut waiting = Self::group(facts, &forecast, &shortages, &pods, explained);
+        waiting.protect_first(facts);
+        waiting
+    }
+
+    /// Begins the steps for refused pods with the protection of the addresses in use, which these
+    /// pods could otherwise get. A diagnosis lists that protection as an earlier problem instead.
+    fn protect_first(&mut self, facts: &Facts<'_>) {
+        let refused = self.pods.iter().filter(|pod| pod.is_shortage);
+        let groups: BTreeSet<usize> = refused.map(|pod| pod.group).collect();
+        // The steps that lift a lock have their own protection.
+        if groups.is_empty() || facts.lock.cause().is_some() {
+            return;
+        }
+        let protection = crate::unprotected::protection(facts);
+        let prepend = |steps: &mut Vec<Step>| {
+            let is_repeated = |step: &Step| {
+                step.command.is_some() && protection.iter().any(|p| p.command == step.command)
+            };
+            steps.retain(|step| !is_repeated(step));
+            *steps = [protection.as_slice(), steps.as_slice()].concat();
+        };
+        for (at, group) in self.groups.iter_mut().enumerate() {
+            if groups.contains(&at) {
+                prepend(&mut group.problem.steps);
+            }
+        }
+        for pod in self.pods.iter_mut().filter(|pod| pod.is_shortage) {
+            if let Some(steps) = &mut pod.steps {
+                prepend(steps);
+            }
+        }
     }
 
     /// Adds the waiting pods that lack room to the shortages.

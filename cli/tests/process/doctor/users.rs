@@ -89,6 +89,28 @@ fn stuck_does_not_unlock_while_a_pool_can_assign_blocks_a_second_time() {
     assert!(before.contains("docs/runbooks.md"), "{remedy}");
 }
 
+#[test]
+fn an_address_is_protected_before_a_pool_of_the_other_family_starts_a_pod() {
+    let both = json!({"status": {"podIPs": [{"ip": "10.0.0.0"}, {"ip": "fd00::1"}]}});
+    let cluster = node()
+        .pool("p", "10.0.0.0/24")
+        .pool("p6", "fd00::/120")
+        .disabled()
+        .block("10.0.0.0/29", "a", &[])
+        .pod("lost", "a", "10.0.0.0")
+        .with(both)
+        .waiting("new", "a");
+    let command = "ipamctl simulate --add-pool more=CIDR";
+    let commands = Simulated::of(&cluster, command, "fd00:1::/120").commands;
+    assert!(commands[0].starts_with(ADOPT), "{commands:?}");
+    let (pods, _, _) = cluster.complete().run(&["stuck"]);
+    let first_command = text(&pods[0]["remedy"]).split('`').nth(1);
+    assert!(
+        first_command.is_some_and(|line| line.starts_with(ADOPT)),
+        "{pods:?}"
+    );
+}
+
 fn users_of(cluster: &Cluster, ip: &str) -> Value {
     let (items, _, _) = cluster.complete().run(&["explain", ip]);
     items[0]["usedBy"].clone()
