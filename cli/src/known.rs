@@ -8,7 +8,7 @@ use ipam_accounting::Time;
 use ipam_client::networks::readable_networks;
 use ipam_diagnosis::{Command, Facts, Lock, OperatorPresence, Requests, Step, Target};
 use ipam_inspect::adoption::Reviewed;
-use ipam_inspect::sandboxes::{SandboxFailure, sandbox_failures, sandbox_failures_in_files};
+use ipam_inspect::pod_events::PodEvents;
 use ipam_objects::ApiGroup;
 use ipam_objects::requests::add_networks;
 use ipam_objects::wire::ClusterDetails;
@@ -29,7 +29,7 @@ pub(crate) struct Known<'a> {
     operator: OperatorPresence,
     capacity: Option<Capacity>,
     reviewed: Option<&'a Reviewed>,
-    events: Option<Vec<SandboxFailure>>,
+    events: Option<PodEvents>,
 }
 
 impl<'a> Known<'a> {
@@ -57,10 +57,7 @@ impl<'a> Known<'a> {
     ///
     /// # Errors
     /// The blocks or pods cannot be read.
-    pub(crate) fn with_requests(
-        self,
-        events: Option<Vec<SandboxFailure>>,
-    ) -> Result<Self, StoreError> {
+    pub(crate) fn with_requests(self, events: Option<PodEvents>) -> Result<Self, StoreError> {
         Ok(Self {
             capacity: Some(self.loaded.capacity()?),
             reviewed: Some(self.loaded.review_unallocated()?),
@@ -89,7 +86,7 @@ impl<'a> Known<'a> {
             capacity: self.capacity.as_ref(),
             requests: self.capacity.as_ref().map(|_| Requests {
                 dump: &loaded.dump,
-                events: self.events.as_deref(),
+                events: self.events.as_ref(),
             }),
             gaps: &[],
         }
@@ -113,19 +110,17 @@ impl Loaded {
         self.dump.requests.waiting().next().is_some()
     }
 
-    /// Returns the last sandbox failure of each pod; `None` if files have no Events. Those of a
-    /// cluster are listed only if a pod waits.
-    pub(crate) fn sandbox_failures(&self) -> Result<Option<Vec<SandboxFailure>>, StoreError> {
+    /// Returns the Events of the waiting pods; `None` if files have no Events. Those of a cluster
+    /// are listed only if a pod waits.
+    pub(crate) fn pod_events(&self) -> Result<Option<PodEvents>, StoreError> {
         match &self.cluster {
-            None => Ok(self.sandbox_failures_in_files()),
+            None => Ok(PodEvents::in_files(&self.dump)),
             Some(_) if !self.has_waiting_pods() => Ok(None),
-            Some(cluster) => cluster.wait(sandbox_failures(&cluster.store)).map(Some),
+            Some(cluster) => {
+                let events = PodEvents::read(&cluster.store, &self.dump.requests);
+                cluster.wait(events).map(Some)
+            }
         }
-    }
-
-    /// Does the same without a request: the Events of a cluster stay unknown.
-    pub(crate) fn sandbox_failures_in_files(&self) -> Option<Vec<SandboxFailure>> {
-        sandbox_failures_in_files(&self.dump)
     }
 
     /// Reads what advice depends on beside the objects: the configured opt-outs, the state of the

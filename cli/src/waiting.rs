@@ -8,7 +8,7 @@ use ipam_accounting::Time;
 use ipam_accounting::inventory::BlockOwner;
 use ipam_diagnosis::{Step, Target, Waiting, WaitingPod};
 use ipam_inspect::named_pools::cidrs_of_pools;
-use ipam_inspect::sandboxes::SandboxFailure;
+use ipam_inspect::pod_events::PodEvents;
 use ipam_objects::requests::PodRequest;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -84,7 +84,7 @@ impl StuckPod {
 pub(crate) fn find(
     loaded: &Loaded,
     now: Time,
-    events: Option<Vec<SandboxFailure>>,
+    events: Option<PodEvents>,
     select: impl Fn(&str, &str, Option<&PodRequest>) -> bool,
 ) -> Result<Waiting, Error> {
     if !Waiting::has_pods(&loaded.cache, &loaded.dump, &select) {
@@ -105,7 +105,7 @@ pub(crate) fn waiting(
     target: &Target,
     select: impl Fn(&str, &str) -> bool,
 ) -> Result<Vec<StuckPod>, Error> {
-    let events = loaded.sandbox_failures_in_files();
+    let events = PodEvents::in_files(&loaded.dump);
     let waiting = find(loaded, now, events, |pod, node, _| select(pod, node))?;
     let describe = |pod: &WaitingPod| {
         let mut stuck = StuckPod::new(&waiting, pod, target);

@@ -12,8 +12,8 @@ use ipam_accounting::set::overlap;
 use ipam_dump::Dump;
 use ipam_inspect::adoption::{Case, Reviewed};
 use ipam_inspect::opt_outs::ActiveOptOuts;
+use ipam_inspect::pod_events::PodEvents;
 use ipam_inspect::release_rules::ReleaseRules;
-use ipam_inspect::sandboxes::SandboxFailure;
 use ipam_objects::ApiGroup;
 use ipam_objects::capabilities::Capabilities;
 use ipam_objects::networks::{CalicoConfig, NetworkConfig, networks_in_files};
@@ -166,7 +166,6 @@ pub(crate) fn cidrs_of<'p>(pools: impl IntoIterator<Item = &'p Row<PoolKind>>) -
 pub struct Requests<'a> {
     /// The requests of pods, the labels of namespaces and nodes, and what was not read.
     pub dump: &'a Dump,
-    /// The last failure of each pod's sandbox, sorted by namespace and name; `None` if the Events
-    /// were not read.
-    pub events: Option<&'a [SandboxFailure]>,
+    /// The Events of the waiting pods; `None` if they were not read.
+    pub events: Option<&'a PodEvents>,
 }

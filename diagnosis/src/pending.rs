@@ -5,12 +5,14 @@ use std::net::IpAddr;
 use ipam::audit::is_joining;
 use ipam_accounting::facts::{Lookup, NodeId, OwnerClass, PodFacts, PodId, UnixSeconds};
 use ipam_accounting::inventory::Slot;
-use ipam_accounting::{Evidence as _, Inventory};
+use ipam_accounting::{Evidence as _, Inventory, Time};
 use ipam_dump::Dump;
 use ipam_inspect::sandboxes::SandboxFailure;
 use ipam_objects::requests::{InvalidAnnotation, PodRequest, RequestAnnotations};
 
-use crate::message::{is_ipam_error, lacks_calico_node, of_plugin, precedes_allocation};
+use crate::message::{
+    is_ipam_error, lacks_calico_node, of_plugin, other_network, precedes_allocation,
+};
 use crate::{Facts, Requests};
 
 /// Seconds after which an attempt to set up a sandbox has ended. By default, the kubelet gives up
@@ -83,28 +85,43 @@ impl Pod<'_> {
     /// Returns whether its sandbox has failed, and no later attempt has got an address.
     pub(crate) fn has_failed_since_allocation(&self, cache: &Inventory) -> bool {
         let allocated = self.last_allocated(cache);
-        self.event.is_some_and(|event| !precedes(event, allocated))
+        self.event
+            .is_some_and(|event| !precedes(event.last, allocated))
     }
 
-    /// Returns whether a failure is over, or is that of another pod: a StatefulSet reuses names.
+    /// Returns whether its last attempt has ended without an address. An address in its annotations
+    /// is then that of an earlier sandbox, as after a restore.
+    pub(crate) fn was_refused_since_allocation(&self, cache: &Inventory) -> bool {
+        let is_refusal = |error| precedes_allocation(error) && other_network(error).is_none();
+        self.failure().is_some_and(is_refusal) && self.has_failed_since_allocation(cache)
+    }
+
+    /// Returns whether a failure is over, or is that of another pod.
+    fn has_overcome(&self, event: &SandboxFailure, facts: &Facts<'_>) -> bool {
+        let has_later_address = precedes(event.last, self.last_allocated(facts.cache));
+        self.has_outlasted(event.last, facts)
+            || has_later_address && precedes_allocation(of_plugin(&event.message))
+    }
+
+    /// Returns whether an Event of this time is outdated, or is that of another pod: a StatefulSet
+    /// reuses names.
     ///
     /// A later allocation alone does not show that. If a step after Calico's fails, such as a second
     /// network, each attempt allocates anew, so the allocation is mostly newer than the Event.
-    fn has_overcome(&self, event: &SandboxFailure, facts: &Facts<'_>) -> bool {
+    pub(crate) fn has_outlasted(&self, event: Option<Time>, facts: &Facts<'_>) -> bool {
         if precedes(event, self.facts.created) {
             return true;
         }
         let allocated = self.last_allocated(facts.cache);
         let times = UnixSeconds::of(facts.now).zip(allocated);
         let has_lasted = times.is_some_and(|(now, at)| now.since(at) >= ATTEMPT_SECONDS);
-        precedes(event, allocated)
-            && (has_lasted || self.is_young || precedes_allocation(of_plugin(&event.message)))
+        precedes(event, allocated) && (has_lasted || self.is_young)
     }
 }
 
-/// Returns whether the last failure is known to lie before a time.
-fn precedes(event: &SandboxFailure, time: Option<UnixSeconds>) -> bool {
-    let times = event.last.and_then(UnixSeconds::of).zip(time);
+/// Returns whether the time of an Event is known to lie before another time.
+fn precedes(event: Option<Time>, time: Option<UnixSeconds>) -> bool {
+    let times = event.and_then(UnixSeconds::of).zip(time);
     times.is_some_and(|(last, time)| last < time)
 }
 
@@ -140,15 +157,14 @@ pub(crate) fn nodes_of_waiting_pods(facts: &Facts<'_>) -> Vec<NodeId> {
 
 /// Returns the pods that need a sandbox, sorted by name.
 pub(crate) fn waiting_pods<'a>(facts: &Facts<'a>, requests: Requests<'a>) -> Vec<Pod<'a>> {
-    let events = requests.events.unwrap_or_default();
     let mut pods = Vec::from_iter(pods_of(facts.cache, requests.dump));
     for pod in &mut pods {
-        let name = (pod.namespace, pod.name);
-        let found = events.binary_search_by(|event| (&*event.namespace, &*event.pod).cmp(&name));
+        let events = requests.events;
+        let history = events.and_then(|events| events.get(pod.namespace, pod.name));
         let node = facts.cache.node_facts(pod.node);
         pod.is_node_joining = node.is_some_and(|node| is_joining(&node.host, facts.now));
         pod.is_young = pod.facts.is_young(facts.now);
-        let event = found.ok().map(|at| &events[at]);
+        let event = history.and_then(|history| history.failure.as_ref());
         pod.event = event.filter(|event| !pod.has_overcome(event, facts));
     }
     pods

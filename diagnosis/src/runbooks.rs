@@ -1,5 +1,6 @@
 //! The runbooks that take over where a remedy cannot be tried.
 
+pub(crate) const NO_ADDRESS: &str = "docs/runbooks.md#pods-without-an-address";
 pub(crate) const ADD_POOL: &str = "docs/runbooks.md#adding-a-pool";
 pub(crate) const LOST_POOL: &str = "docs/runbooks.md#restoring-a-pool";
 pub(crate) const OTHER_NETWORK: &str = "docs/runbooks.md#a-pool-over-another-network";

@@ -10,6 +10,7 @@ mod attempts;
 mod cause;
 mod fixed;
 mod reason;
+mod stall;
 mod steps;
 mod wording;
 
@@ -428,7 +429,7 @@ fn try_all(
             continue;
         }
         explained.push(match attempts.run(pod) {
-            Tried::Other(cause) => Explanation::Own(cause),
+            Tried::Other(cause) => Explanation::Own(cause.or_stall(facts, requests, pod)),
             Tried::Served(_) if without_tunnel.contains(facts.cache.node_text(pod.node)) => {
                 Explanation::Own(Cause::NodeNotSetUp {
                     lacks_tunnel: PerPod(true),
@@ -436,7 +437,8 @@ fn try_all(
             }
             Tried::Served(needs) => {
                 served.push((at, needs));
-                Explanation::Own(Cause::despite_room(facts, requests, pod))
+                let cause = Cause::despite_room(facts, requests, pod);
+                Explanation::Own(cause.or_stall(facts, requests, pod))
             }
             Tried::Short {
                 needs,

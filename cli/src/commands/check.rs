@@ -235,7 +235,7 @@ pub(crate) fn checked(args: &CheckArgs) -> Result<Checked, Error> {
     }
     let mut known = Known::of(&loaded, now);
     if !selected.is_empty() {
-        known = known.with_requests(loaded.sandbox_failures().unwrap_or_default())?;
+        known = known.with_requests(loaded.pod_events().unwrap_or_default())?;
     }
     let facts = Facts {
         findings: Some(&findings),

@@ -108,7 +108,7 @@ fn examine(args: &DoctorArgs, source: &InputArgs) -> Result<(String, Diagnosis),
     let findings = loaded.audit_and_confirm(now, false)?;
     loaded.prepare_advice()?;
     // Events only explain what is found without them, and many users may not list them.
-    let events = loaded.sandbox_failures().unwrap_or_default();
+    let events = loaded.pod_events().unwrap_or_default();
     let _progress = Progress::new("trying remedies");
     let known = Known::of(&loaded, now).with_requests(events)?;
     let mut facts = known.facts();

@@ -140,7 +140,7 @@ pub(crate) fn run(args: &StuckArgs) -> Result<CommandResult, Error> {
     let mut loaded = Loaded::read(args.common.input(), read)?;
     let now = args.common.now();
     loaded.cache.set_time(Some(now));
-    let events = loaded.sandbox_failures()?;
+    let events = loaded.pod_events()?;
     if loaded.has_waiting_pods() {
         loaded.prepare_advice()?;
     }

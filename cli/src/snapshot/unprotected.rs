@@ -101,7 +101,7 @@ impl Loaded {
         let known = Known::of(self, now);
         let is_whole = self.cluster.is_none() || self.operator.is_some() && !self.is_narrow();
         if is_whole {
-            known.with_requests(self.sandbox_failures().unwrap_or_default())
+            known.with_requests(self.pod_events().unwrap_or_default())
         } else {
             Ok(known)
         }

@@ -1,6 +1,7 @@
 //! Which pods `stuck` finds in a dump, and the reasons that it gives.
 
 mod sandboxes;
+mod stalls;
 
 use ipam_tests::lab::cluster::{Cluster, annotated};
 use serde_json::json;

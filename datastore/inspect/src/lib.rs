@@ -21,6 +21,7 @@
 //! | [`installed`] | the configuration files of installed operators |
 //! | [`remembered`] | the excluded pools that an operator has recorded in its Lease |
 //! | [`named_pools`] | the room of namespaces that name their pools |
+//! | [`pod_events`] | what Events say about the start of the waiting pods |
 //! | [`sandboxes`] | the events of pods without a network |
 //! | [`tenancy`] | who had an address when: the lines of the operator's log, and what they prove |
 //! | `assigner` | what shows who assigns the addresses of pods |
@@ -46,6 +47,7 @@ pub mod installed;
 pub mod named_pools;
 pub mod narrow;
 pub mod opt_outs;
+pub mod pod_events;
 pub mod recheck;
 pub mod release_rules;
 pub mod remembered;

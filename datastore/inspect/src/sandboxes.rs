@@ -10,8 +10,6 @@ use ipam::store::Freshness;
 use ipam_accounting::inventory::Services;
 use ipam_client::reader::ObjectReader;
 use ipam_client::store::KubeStore;
-use ipam_dump::Dump;
-use ipam_objects::requests::sandbox_events;
 use ipam_objects::services;
 use serde_json::Value;
 
@@ -48,13 +46,6 @@ pub async fn sandbox_failures(store: &KubeStore) -> Result<Vec<SandboxFailure>, 
     Ok(last_of_each_pod(failures))
 }
 
-/// Does the same as [`sandbox_failures`] for files. Returns `None` if they have no Events at all.
-pub fn sandbox_failures_in_files(dump: &Dump) -> Option<Vec<SandboxFailure>> {
-    let events = sandbox_events(&dump.requests);
-    let has_events = !events.is_empty() || dump.counts.contains_key("Event");
-    has_events.then(|| last_of_each_pod(events.iter().filter_map(failure).collect()))
-}
-
 fn last_of_each_pod(mut failures: Vec<SandboxFailure>) -> Vec<SandboxFailure> {
     failures.sort_by(|a, b| (&a.namespace, &a.pod, b.last).cmp(&(&b.namespace, &b.pod, a.last)));
     failures.dedup_by(|a, b| (&a.namespace, &a.pod) == (&b.namespace, &b.pod));
@@ -79,22 +70,27 @@ pub async fn service_addresses(store: &KubeStore) -> Result<BTreeMap<IpAddr, Str
     Ok(found.into_addresses())
 }
 
-fn failure(event: &Value) -> Option<SandboxFailure> {
+pub(crate) fn time_of(field: &Value) -> Option<DateTime<Utc>> {
+    let time = DateTime::parse_from_rfc3339(field.as_str()?).ok()?;
+    Some(time.to_utc())
+}
+
+/// Reads the pod, the message and the time of an Event, whatever its reason.
+pub(crate) fn failure(event: &Value) -> Option<SandboxFailure> {
     let about = &event["involvedObject"];
     if about["kind"] != "Pod" {
         return None;
     }
     let text = |value: &Value| value.as_str().map(str::to_owned);
-    let time = |value: &Value| DateTime::parse_from_rfc3339(value.as_str()?).ok();
-    let last = time(&event["series"]["lastObservedTime"])
-        .or_else(|| time(&event["lastTimestamp"]))
-        .or_else(|| time(&event["eventTime"]))
-        .or_else(|| time(&event["metadata"]["creationTimestamp"]));
+    let last = time_of(&event["series"]["lastObservedTime"])
+        .or_else(|| time_of(&event["lastTimestamp"]))
+        .or_else(|| time_of(&event["eventTime"]))
+        .or_else(|| time_of(&event["metadata"]["creationTimestamp"]));
     Some(SandboxFailure {
         namespace: text(&about["namespace"])?,
         pod: text(&about["name"])?,
         message: text(&event["message"]).unwrap_or_default(),
-        last: last.map(|t| t.to_utc()),
+        last,
     })
 }
 

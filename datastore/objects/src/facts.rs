@@ -1,5 +1,6 @@
 //! Extraction of the facts that are kept of pods, nodes, VMs and VM instances.
 
+mod condition;
 mod host;
 mod network;
 pub mod protobuf;
@@ -19,11 +20,13 @@ use serde::de::value::MapAccessDeserializer;
 use serde::de::{IgnoredAny, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
+use self::condition::Condition;
 use crate::opt_out::{OptOut, StrayKey};
 use crate::requests::{FLOATING, NO_IPAM};
 use crate::workloads::{TEMPLATE_HASH, Workload};
 
 pub use network::PodNetwork;
+pub(crate) use network::sandbox_wait;
 pub use pruned::pruned;
 
 /// The fields of pods, nodes, VMs and VM instances that are used. All other fields are skipped
@@ -157,15 +160,6 @@ struct Status {
     allocatable: Option<serde_json::Value>,
     #[serde(default)]
     conditions: Option<Vec<Condition>>,
-}
-
-/// The fields take any value, because YAML reads a `True` without quotes as a boolean.
-#[derive(Debug, Deserialize)]
-struct Condition {
-    #[serde(default, rename = "type")]
-    kind: serde_json::Value,
-    #[serde(default)]
-    status: serde_json::Value,
 }
 
 #[derive(Debug, Deserialize)]

@@ -15,6 +15,7 @@
 //! | [`facts`] | the facts extracted from pods, nodes, VMs and VM instances |
 //! | [`services`] | the facts extracted from Services |
 //! | [`requests`] | the pods that wait for an address, and what their annotations request |
+//! | [`pod_events`] | the Events that show why a pod has not started |
 //! | [`workloads`] | the controllers of pods, and what their templates request |
 //! | [`networks`] | the pools and addresses that CNI configurations and secondary networks request |
 //! | [`opt_out`] | the annotation that forbids releases |
@@ -33,6 +34,7 @@ pub mod migration;
 pub mod names;
 pub mod networks;
 pub mod opt_out;
+pub mod pod_events;
 pub mod program;
 pub mod pseudonyms;
 pub mod requests;

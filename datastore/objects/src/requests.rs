@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use ipam_accounting::facts::PodFacts;
+use ipam_accounting::facts::{PodFacts, UnixSeconds};
 use serde_json::{Map, Value};
 
 use crate::capabilities::Capabilities;
@@ -149,7 +149,7 @@ pub struct PodGroup {
 #[derive(Clone, Debug, Default)]
 pub struct PodRequests {
     /// Waiting pods by `namespace/name`.
-    waiting: BTreeMap<String, RequestAnnotations>,
+    waiting: BTreeMap<String, WaitingPod>,
     namespaces: BTreeMap<String, RequestAnnotations>,
     /// Families of the pods that do not choose any, by namespace.
     families: BTreeMap<String, [bool; 2]>,
@@ -160,8 +160,23 @@ pub struct PodRequests {
     templates: BTreeSet<Template>,
     pub(crate) networks: Networks,
     has_undecodable_namespace: bool,
-    /// The Events of files that report a failed sandbox.
-    sandbox_events: Vec<Value>,
+    /// The Events of files that are about the start of a pod.
+    start_events: Vec<Value>,
+}
+
+#[derive(Clone, Debug)]
+struct WaitingPod {
+    annotations: RequestAnnotations,
+    wait: SandboxWait,
+}
+
+/// What the status of a waiting pod says about its sandbox.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SandboxWait {
+    /// When the pod was scheduled or lost its last sandbox, whichever is later.
+    pub since: Option<UnixSeconds>,
+    /// Whether the kubelet reports a running sandbox, although the status has no address yet.
+    pub is_sandbox_ready: bool,
 }
 
 /// A character that no valid name contains.
@@ -176,8 +191,8 @@ pub enum Requester {
     Pod {
         /// What it shares with similar pods.
         group: PodGroup,
-        /// Whether it waits for an address.
-        waits: bool,
+        /// Its wait for an address, if it has none.
+        wait: Option<SandboxWait>,
         /// The families that the pod has got without naming its addresses.
         served: Option<[bool; 2]>,
     },
@@ -207,7 +222,7 @@ impl Requester {
                 annotations,
                 is_deleted: pod.is_deleted(),
             },
-            waits,
+            wait: waits.then(|| crate::facts::sandbox_wait(pod, facts)),
             served: (!waits && !chooses.contains(&true)).then_some(families),
         })
     }
@@ -266,7 +281,8 @@ impl PodRequests {
     pub fn of(&self, namespace: &str, pod: &str) -> Result<PodRequest, InvalidAnnotation> {
         let own = self.waiting.get(&format!("{namespace}/{pod}"));
         let none = RequestAnnotations::default();
-        own.unwrap_or(&none).request(self.namespaces.get(namespace))
+        let own = own.map_or(&none, |pod| &pod.annotations);
+        own.request(self.namespaces.get(namespace))
     }
 }
 
@@ -278,6 +294,7 @@ pub fn restrict_requests(requests: &mut PodRequests, calico: &Capabilities) {
     for annotations in requests
         .waiting
         .values_mut()
+        .map(|pod| &mut pod.annotations)
         .chain(requests.namespaces.values_mut())
     {
         annotations.set(FAMILIES, None);
@@ -296,23 +313,20 @@ pub fn add_undecodable_namespace(requests: &mut PodRequests) {
     requests.has_undecodable_namespace = true;
 }
 
-/// Reason of the Event with which the kubelet reports that it could not create a sandbox.
-pub const SANDBOX_FAILED: &str = "FailedCreatePodSandBox";
-
-/// Returns whether an object is an Event about a failed sandbox.
-pub fn is_sandbox_event(object: &Map<String, Value>) -> bool {
-    let has = |field: &str, text: &str| object.get(field).is_some_and(|value| value == text);
-    has("apiVersion", "v1") && has("kind", "Event") && has("reason", SANDBOX_FAILED)
+/// Returns what the status of a pod says about its sandbox, or `None` if the pod is not waiting.
+pub fn sandbox_wait(requests: &PodRequests, namespace: &str, pod: &str) -> Option<SandboxWait> {
+    let pod = requests.waiting.get(&format!("{namespace}/{pod}"))?;
+    Some(pod.wait)
 }
 
-/// Records an Event about a failed sandbox.
-pub fn add_sandbox_event(requests: &mut PodRequests, event: Map<String, Value>) {
-    requests.sandbox_events.push(event.into());
+/// Records an Event about the start of a pod.
+pub fn add_start_event(requests: &mut PodRequests, event: Map<String, Value>) {
+    requests.start_events.push(event.into());
 }
 
-/// Returns the Events about failed sandboxes that the files of a dump contain.
-pub fn sandbox_events(requests: &PodRequests) -> &[Value] {
-    &requests.sandbox_events
+/// Returns the Events about the start of pods that the files of a dump contain.
+pub fn start_events(requests: &PodRequests) -> &[Value] {
+    &requests.start_events
 }
 
 /// Records CNI configurations.
@@ -331,12 +345,13 @@ pub fn add_requester(requests: &mut PodRequests, namespace: &str, name: &str, ob
         Requester::Namespace(own) => drop(requests.namespaces.insert(name.into(), own)),
         Requester::Pod {
             group,
-            waits,
+            wait,
             served,
         } => {
-            if waits {
-                let own = group.annotations.clone();
-                requests.waiting.insert(format!("{namespace}/{name}"), own);
+            if let Some(wait) = wait {
+                let annotations = group.annotations.clone();
+                let pod = WaitingPod { annotations, wait };
+                requests.waiting.insert(format!("{namespace}/{name}"), pod);
             }
             if let Some(served) = served {
                 let known = if group.annotations.0.contains_key(FAMILIES) {

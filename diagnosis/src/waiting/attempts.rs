@@ -175,6 +175,9 @@ impl<'a> Attempts<'a> {
         {
             return Some(Cause::OldSandbox(ip));
         }
+        if fixed.is_none() && pod.was_refused_since_allocation(self.facts.cache) {
+            return None;
+        }
         let mut recorded = pod.facts.ips.iter().copied();
         let is_allocated = |ip: &IpAddr| pod.allocation(self.facts.cache, *ip).is_some();
         let ip = fixed.or_else(|| recorded.find(is_allocated))?;

@@ -15,6 +15,7 @@ use ipam_objects::networks::networks_in_files;
 use ipam_objects::requests::{ADDRESSES, InvalidAnnotation, NO_IPAM, PodRequest};
 
 use super::Pod;
+use super::stall::Stall;
 use crate::message::{LOCKED, is_ipam_error, lacks_calico_node, other_network};
 use crate::naming::Unusable;
 use crate::{Facts, Leak, ProblemKind, Requests};
@@ -80,6 +81,12 @@ pub(super) enum Cause {
     UnknownError,
     /// IPAM has free addresses, and no Event reports a failed sandbox.
     NoFailureReported,
+    /// The pod gets no sandbox, although no Event reports an error. `refusal` is what a new sandbox
+    /// would meet.
+    Stalled {
+        stall: Stall,
+        refusal: Option<PerPod<NoAddress>>,
+    },
     /// IPAM has free addresses, and no Events were read.
     EventsUnread,
     /// It is unknown whether IPAM has an address for the pod.
@@ -241,6 +248,22 @@ impl Cause {
         }
     }
 
+    /// Replaces a harmless cause if there is evidence that the pod gets no sandbox.
+    pub(super) fn or_stall(self, facts: &Facts<'_>, requests: Requests<'_>, pod: &Pod<'_>) -> Self {
+        if self.assess(pod).needs_person || pod.failure().is_some() {
+            return self;
+        }
+        let Some(stall) = Stall::find(facts, requests, pod) else {
+            return self;
+        };
+        let refusal = if let Self::HoldsAddress { refusal, .. } = self {
+            refusal
+        } else {
+            None
+        };
+        Self::Stalled { stall, refusal }
+    }
+
     /// Returns what the error of a plugin says about a pod for which IPAM has addresses.
     fn of_failure(facts: &Facts<'_>, requests: Requests<'_>, error: &str) -> Self {
         let is_of_ipam = is_ipam_error(error);
@@ -285,6 +308,10 @@ impl Cause {
             Self::ReadsLockedGroup => ProblemKind::ReadsLockedGroup,
             Self::OtherNetwork { .. } => ProblemKind::OtherNetwork,
             Self::EarlierIpamError => ProblemKind::IpamErrorDespiteRoom,
+            Self::Stalled { stall, .. } => match stall {
+                Stall::SandboxKeepsChanging => ProblemKind::SandboxFails,
+                Stall::Unexplained => ProblemKind::WaitsUnexplained,
+            },
             Self::NoFailureReported => ProblemKind::WaitsElsewhere,
             Self::EventsUnread | Self::Uncertain(_) => ProblemKind::WaitsUnexplained,
         }
@@ -325,6 +352,10 @@ impl Cause {
             }
             | Self::BeforeFirstPool
             | Self::Uncertain(_) => unexplained,
+            Self::Stalled { refusal, .. } => Assessment {
+                is_shortage: refusal.is_some(),
+                ..unexplained
+            },
             Self::EventsUnread => Assessment {
                 has_room: true,
                 ..unexplained

@@ -68,6 +68,15 @@ impl Cause {
                     format!("pod/{}/{}", pod.namespace, pod.name),
                 ),
             ],
+            Self::Stalled { .. } => vec![
+                read_events(pod),
+                Step::see(
+                    format!(
+                        "look for errors of the CNI plugin in the kubelet's log on node {node}"
+                    ),
+                    runbooks::NO_ADDRESS,
+                ),
+            ],
             Self::ReadsLockedGroup => vec![Step::run(
                 format!(
                     "see whether Calico's migration waits for you ({})",

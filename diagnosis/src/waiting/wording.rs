@@ -8,6 +8,7 @@ use ipam_objects::requests::NO_IPAM;
 use super::Pod;
 use super::cause::{Cause, FixedObstacle, NoAddress, PerPod, Source, Uncertainty};
 use super::fixed::block_with_owner;
+use super::stall::{MAX_WAIT, Stall};
 use crate::Facts;
 
 const FREE: &str = "IPAM has free addresses for the pod";
@@ -135,6 +136,8 @@ impl Cause {
                 format!("{FREE}, and no Event reports a failed sandbox"),
             )
             .with_unseen_configuration(),
+            Self::Stalled { stall, refusal } => stalled(*stall)
+                .with_refusal("a new sandbox would also get no address", refusal.as_ref()),
             Self::EventsUnread => Wording::new(
                 "the cause is unknown: IPAM has free addresses, and no Events were read",
                 format!("{FREE}, but it is unknown what the Events report"),
@@ -143,6 +146,17 @@ impl Cause {
             Self::Uncertain(uncertainty) => Wording::alike(uncertainty.to_string()),
         }
     }
+}
+
+fn stalled(stall: Stall) -> Wording {
+    let symptom = match stall {
+        Stall::SandboxKeepsChanging => "the Event SandboxChanged keeps repeating".into(),
+        Stall::Unexplained => format!(
+            "there has been no sandbox for at least {} minutes, and no Event shows why",
+            MAX_WAIT.num_minutes()
+        ),
+    };
+    Wording::alike(format!("{symptom}. The cause is unknown or outside IPAM"))
 }
 
 fn machine_without_pool(ip: IpAddr, disabled_pool: Option<&str>) -> Wording {

@@ -113,7 +113,7 @@ fn a_failure_before_the_present_sandbox_is_over() {
         doctor(&cluster.clone().with(last))
     };
     failed_at("20:29:59").needs(&[]);
-    failed_at("20:30:00").needs(&["waits-with-address"]);
+    failed_at("20:30:00").needs(&["ipam-error-despite-room"]);
 }
 
 #[test]

@@ -15,9 +15,9 @@ use ipam_objects::facts::{CoreObject, NETWORKS, stray_keys_of_object};
 use ipam_objects::group::ApiGroup;
 use ipam_objects::networks::{Networks, may_configure};
 use ipam_objects::opt_out::{OptOut, stray_keys_of_pool};
+use ipam_objects::pod_events::{is_start_event, mentions_start_event};
 use ipam_objects::requests::{
-    Requester, SANDBOX_FAILED, add_networks, add_requester, add_sandbox_event, add_template,
-    is_sandbox_event,
+    Requester, add_networks, add_requester, add_start_event, add_template,
 };
 use ipam_objects::resources::of_kind;
 use ipam_objects::services;
@@ -198,8 +198,8 @@ fn core_object(
     let may_request = has_template(core.kind.as_deref()?)
         && (text.contains("cni.projectcalico.org") || text.contains(NETWORKS))
         || may_configure(core.kind.as_deref()?, name.unwrap_or_default());
-    let is_failure = core.kind.as_deref() == Some("Event") && text.contains(SANDBOX_FAILED);
-    (!is_row && !is_list && !is_service && !may_request && !is_failure).then_some(core)
+    let is_of_start = core.kind.as_deref() == Some("Event") && mentions_start_event(text);
+    (!is_row && !is_list && !is_service && !may_request && !is_of_start).then_some(core)
 }
 
 fn decode_object(
@@ -211,9 +211,9 @@ fn decode_object(
             add_networks(&mut loader.requests, networks)
         }));
     }
-    if is_sandbox_event(&object) {
+    if is_start_event(&object) {
         return Ok(DecodedObject::other(move |loader| {
-            add_sandbox_event(&mut loader.requests, object)
+            add_start_event(&mut loader.requests, object)
         }));
     }
     let Some(template) = read_template(&object) else {

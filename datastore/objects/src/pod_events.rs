@@ -1,0 +1,51 @@
+//! The Events of Kubernetes that show why a pod has not started.
+
+use serde_json::{Map, Value};
+
+/// What an Event says about the start of a pod.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StartEvent {
+    /// The kubelet could not create the sandbox.
+    SandboxFailed,
+    /// The kubelet has found an unusable sandbox, and is going to replace it.
+    SandboxChanged,
+    /// The pod is at a step that does not involve its network, such as a volume or an image.
+    OtherStep,
+}
+
+/// The reasons of such Events.
+const REASONS: [(&str, StartEvent); 12] = [
+    ("FailedCreatePodSandBox", StartEvent::SandboxFailed),
+    ("SandboxChanged", StartEvent::SandboxChanged),
+    // The steps before the sandbox: volumes, devices and cgroups.
+    ("FailedAttachVolume", StartEvent::OtherStep),
+    ("FailedMount", StartEvent::OtherStep),
+    ("FailedMapVolume", StartEvent::OtherStep),
+    ("FailedPrepareDynamicResources", StartEvent::OtherStep),
+    ("FailedCreatePodContainer", StartEvent::OtherStep),
+    // The steps after the sandbox: images and containers.
+    ("Pulling", StartEvent::OtherStep),
+    ("Pulled", StartEvent::OtherStep),
+    ("ErrImageNeverPull", StartEvent::OtherStep),
+    ("InspectFailed", StartEvent::OtherStep),
+    ("Failed", StartEvent::OtherStep),
+];
+
+/// Returns what an Event with this reason says about the start of a pod, if anything.
+pub fn start_event(reason: &str) -> Option<StartEvent> {
+    let (_, event) = REASONS.iter().find(|(known, _)| *known == reason)?;
+    Some(*event)
+}
+
+/// Returns whether the text of an Event contains one of the reasons that [`start_event`] knows.
+pub fn mentions_start_event(text: &str) -> bool {
+    REASONS.iter().any(|(reason, _)| text.contains(reason))
+}
+
+/// Returns whether an object is an Event with one of the reasons that [`start_event`] knows.
+pub fn is_start_event(object: &Map<String, Value>) -> bool {
+    let text = |field: &str| object.get(field).and_then(Value::as_str);
+    text("apiVersion") == Some("v1")
+        && text("kind") == Some("Event")
+        && text("reason").and_then(start_event).is_some()
+}
