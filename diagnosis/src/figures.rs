@@ -95,6 +95,7 @@ impl<'a> Figures<'a> {
             return Figure::bad("none is enabled");
         };
         let usage = Usage {
+            reserved: counts.reserved,
             free: counts.available,
             usable: counts.usable(),
         };

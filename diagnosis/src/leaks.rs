@@ -84,8 +84,8 @@ pub struct Forecast<'a> {
     operator: &'a OperatorPresence,
     /// Sorted by allocation.
     leaks: Vec<Leak>,
-    /// Indices of the leaks that can be released, by the name of their pool.
-    releasable: OnceLock<BTreeMap<String, Vec<usize>>>,
+    /// Indices of the leaks, by the name of their pool.
+    by_pool: OnceLock<BTreeMap<String, Vec<usize>>>,
     /// The names of the nodes that keep leaks because they are not ready.
     unready: BTreeMap<NodeId, String>,
     /// The young ones among the leaks that can be released.
@@ -145,7 +145,7 @@ impl<'a> Forecast<'a> {
             has_invalid_config: false,
             lock: Lock::Unknown,
             leaks,
-            releasable: OnceLock::new(),
+            by_pool: OnceLock::new(),
             breaker,
             uncertain,
         }
@@ -191,13 +191,17 @@ impl<'a> Forecast<'a> {
 
     /// Returns the leaks in these pools that a user can release. `cache` is that of [`Self::new`].
     pub(crate) fn releasable_in(&self, cache: &Inventory, pools: &[String]) -> Vec<&Leak> {
-        let by_pool = self.releasable.get_or_init(|| {
+        let mut leaks = self.leaks_in(cache, pools);
+        leaks.retain(|leak| leak.can_be_released());
+        leaks
+    }
+
+    /// Returns all leaks in these pools. `cache` is that of [`Self::new`].
+    pub(crate) fn leaks_in(&self, cache: &Inventory, pools: &[String]) -> Vec<&Leak> {
+        let by_pool = self.by_pool.get_or_init(|| {
             let mut by_pool = BTreeMap::<String, Vec<usize>>::new();
             for (index, leak) in self.leaks.iter().enumerate() {
-                if let Some(block) = cache
-                    .block(leak.at.block)
-                    .filter(|_| leak.can_be_released())
-                {
+                if let Some(block) = cache.block(leak.at.block) {
                     by_pool
                         .entry(cache.pool_text(block.cidr).into())
                         .or_default()

@@ -139,6 +139,9 @@ pub(crate) fn is_configured(facts: &Facts<'_>, family: Family) -> bool {
 
 /// Returns the families that a pod needs unless an annotation chooses.
 pub(crate) fn usual_families(facts: &Facts<'_>) -> Vec<Family> {
+    if facts.scope.requires_dual_stack() {
+        return FAMILIES.into();
+    }
     let of_pods = || facts.requests?.dump.requests.default_families();
     let of_config = facts.cni_config().and_then(|config| config.families);
     // A cluster may have pools of a family that its pods do not use.

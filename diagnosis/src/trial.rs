@@ -20,11 +20,13 @@
 //! |---|---|
 //! | `change` | the changes, and what each does to the copy |
 //! | `check` | the checks, and the [`Refusal`] |
+//! | `families` | the check of the first pool of an IP family |
 //! | `users` | whom a change can harm |
 //! | `steps`, `new_pool` | the one text of each kind of step |
 
 mod change;
 mod check;
+mod families;
 mod new_pool;
 mod steps;
 #[cfg(test)]
@@ -146,7 +148,16 @@ impl<'a> Trial<'a> {
 
     /// Makes a protective change that is worth its `cost`.
     fn record_despite(&mut self, change: Change, cost: Option<&Harm>) -> Vec<Step> {
-        let steps = self.steps_of(&change, cost);
+        let mut steps = self.steps_of(&change, cost);
+        if let Some(family) = self.new_family(&change)
+            && let Some(step) = steps.last_mut()
+        {
+            step.conditions.push(format!(
+                "every node has an IPv{0} address. The Tigera operator restarts calico-node, which \
+                 needs that address, and then gives every new pod an IPv{0} address",
+                family.number()
+            ));
+        }
         self.changes.push(change);
         steps
     }

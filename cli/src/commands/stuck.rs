@@ -78,13 +78,19 @@ impl Listing<'_> {
             return String::new();
         }
         let pods = quantity(self.young.len(), "younger pod has", "younger pods have");
-        match self.young.iter().filter(|pod| pod.is_shortage).count() {
-            0 => format!(" Not listed: {pods} no address, and may just be starting."),
-            short => format!(
-                " Not listed: {pods} no address, and IPAM refuses {short}: see `{}`.",
-                ipam_diagnosis::Command::ipamctl("doctor").line(&self.target)
-            ),
-        }
+        let mut refused = self.young.iter().filter(|pod| pod.is_shortage);
+        let Some(first) = refused.next() else {
+            return format!(" Not listed: {pods} no address, and may just be starting.");
+        };
+        // Not `doctor`, which refers to this command while pods wait.
+        let name = format!("pod/{}/{}", first.namespace, first.name);
+        format!(
+            " Not listed: {pods} no address, and IPAM refuses {}: see `{}`.",
+            1 + refused.count(),
+            ipam_diagnosis::Command::ipamctl("explain")
+                .value(name)
+                .line(&self.target)
+        )
     }
 
     /// Formats the pods that have one cause.

@@ -267,7 +267,12 @@ fn add_subject(
 /// their addresses from, and of which families.
 fn stands_for_cluster(loaded: &Loaded, node: &str) -> bool {
     let is_gone = !loaded.cache.has_node(node);
-    let has_families = loaded.dump.requests.default_families().is_some();
+    // A pod on another node may disprove that the Tigera operator requires both families.
+    let has_families = match loaded.dump.requests.default_families() {
+        Some([true, true]) => true,
+        Some(_) => !loaded.scope().requires_dual_stack(),
+        None => false,
+    };
     is_gone || (has_served_pod(&loaded.cache) && has_families)
 }
 

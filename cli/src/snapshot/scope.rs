@@ -2,6 +2,7 @@
 //! can give one.
 
 use futures::executor::block_on;
+use ipam::Row;
 use ipam::StoreError;
 use ipam::audit::{Assigner, AssignerHints, IpamScope};
 use ipam::capacity::Capacity;
@@ -41,6 +42,12 @@ impl Loaded {
     /// Returns which pods get their addresses from Calico's IPAM.
     pub(crate) fn scope(&self) -> IpamScope {
         self.scope_with(self.hints())
+    }
+
+    /// Returns the same for the cluster with other pools.
+    pub(crate) fn scope_with_pools(&self, pools: &[Row<PoolKind>]) -> IpamScope {
+        let calico = self.dump.capabilities();
+        scope_of(&self.cache, self.dump.missing, &calico, self.hints(), pools)
     }
 
     fn scope_with(&self, hints: &AssignerHints) -> IpamScope {

@@ -6,6 +6,8 @@ use ipam::model::PoolKind;
 use ipam::{Inventory, Row};
 use ipam_objects::capabilities::{Capabilities, is_type_unknown, uses_bgp};
 
+use crate::tigera::requires_dual_stack;
+
 /// Returns which pods get their addresses from Calico's IPAM. `missing` are the kinds that the cache
 /// may lack.
 pub fn scope_of(
@@ -15,16 +17,22 @@ pub fn scope_of(
     hints: &AssignerHints,
     pools: &[Row<PoolKind>],
 ) -> IpamScope {
-    IpamScope::of_installation(cache, missing, &installation(calico, hints))
-        .with_pools(cache, pools)
+    let installation = installation(cache, calico, hints, pools);
+    IpamScope::of_installation(cache, missing, &installation).with_pools(cache, pools)
 }
 
-/// Returns the part of an installation that shows who assigns the addresses.
-pub(crate) fn installation(calico: &Capabilities, hints: &AssignerHints) -> Installation {
+/// Returns the part of an installation that shows who assigns the addresses, and of which families.
+pub(crate) fn installation(
+    cache: &Inventory,
+    calico: &Capabilities,
+    hints: &AssignerHints,
+    pools: &[Row<PoolKind>],
+) -> Installation {
     let mut installation = Installation::default();
     installation.is_canal = calico.is_canal();
     installation.uses_bgp = uses_bgp(calico);
     installation.is_type_unknown = is_type_unknown(calico);
+    installation.requires_dual_stack = requires_dual_stack(cache, calico, pools);
     installation.hints = hints.clone();
     installation
 }

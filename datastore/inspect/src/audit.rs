@@ -35,7 +35,7 @@ pub fn all_findings(
     config: Option<Config>,
     now: Time,
 ) -> Vec<AnyFinding> {
-    let mut installation = installation(calico, hints);
+    let mut installation = installation(cache, calico, hints, &snapshot.pools);
     installation.config = config;
     installation.takes_over = calico.has(Feature::EmptyBlockTakeOver);
     installation.tunnel_pools = tunnel_pools(&snapshot.pools);

@@ -24,6 +24,7 @@
 //! | [`pod_events`] | what Events say about the start of the waiting pods |
 //! | [`sandboxes`] | the events of pods without a network |
 //! | [`tenancy`] | who had an address when: the lines of the operator's log, and what they prove |
+//! | [`tigera`] | the IP families that the Tigera operator makes pods ask for |
 //! | `assigner` | what shows who assigns the addresses of pods |
 //! | `audit` | the findings about a cluster |
 //! | `explained` | the explanation of an address as JSON |
@@ -55,6 +56,7 @@ pub mod sandboxes;
 mod selection;
 pub mod snapshot;
 pub mod tenancy;
+pub mod tigera;
 
 pub use assigner::scope_of;
 pub use audit::{all_findings, audit_cluster, tunnel_pools};

@@ -209,6 +209,24 @@ pub fn uses_bgp(calico: &Capabilities) -> bool {
     calico.is_type("bgp")
 }
 
+/// Returns whether the Tigera operator chooses the IP families of pods by the pools that exist.
+/// Before Calico v3.28, it goes by its Installation.
+pub fn derives_families_from_pools(calico: &Capabilities) -> bool {
+    calico.is_operator_managed() && calico.release >= Some(CalicoRelease(3, 28))
+}
+
+/// Returns whether the CNI plugin refuses a fixed address in a pool that is not for workloads. An
+/// unknown Calico counts as the newest.
+pub fn checks_use_of_fixed_addresses(calico: &Capabilities) -> bool {
+    calico.release.is_none_or(|r| r >= CalicoRelease(3, 33))
+}
+
+/// Returns whether IPAM stops assigning from a pool that has a deletion timestamp. An unknown Calico
+/// counts as the newest.
+pub fn closes_deleting_pools(calico: &Capabilities) -> bool {
+    calico.release.is_none_or(|r| r >= CalicoRelease(3, 31))
+}
+
 /// Returns whether nothing says how Calico was installed.
 pub fn is_type_unknown(calico: &Capabilities) -> bool {
     calico.cluster_type.is_empty()

@@ -12,6 +12,7 @@ use ipam::selector::Labels;
 use ipam_accounting::Evidence as _;
 use ipam_accounting::facts::{Lookup, NodeId, OwnerClass, PodFacts, PodId};
 use ipam_accounting::launchers::LAUNCHER;
+use ipam_objects::capabilities::checks_use_of_fixed_addresses;
 use ipam_objects::requests::{PodGroup, PodRequest};
 use ipam_objects::workloads::Workload;
 
@@ -270,7 +271,10 @@ impl<'a> Successors<'a> {
             .facts
             .config
             .is_some_and(|config| !config.strict_affinity);
-        is_free && may_borrow && !self.is_shared(ip) && pool_for(ip, &pools).is_some()
+        let checks_use = checks_use_of_fixed_addresses(self.facts.calico);
+        let has_pool =
+            pool_for(ip, &pools).is_some_and(|pool| !checks_use || pool.pool.allows(Use::Workload));
+        is_free && may_borrow && !self.is_shared(ip) && has_pool
     }
 
     /// Returns whether a rollout can replace a pod, as the last of so many.

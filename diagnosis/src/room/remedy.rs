@@ -5,6 +5,7 @@
 
 mod fixed;
 mod growth;
+mod known;
 mod measure;
 mod unused;
 mod wording;
@@ -149,10 +150,15 @@ impl<'a> Planner<'a> {
         if self.reclaim(sides) || self.asks_for_whole_dump(sides, pools) {
             return;
         }
+        let mut is_untouched = self.plan.steps.is_empty();
+        if self.blames_reservation() || self.blames_held_leaks(sides, pools) {
+            return;
+        }
+        self.name_spare_blocks(sides);
         for side in sides {
-            let is_untouched = self.plan.steps.is_empty();
             if is_untouched || !self.judge(&self.draft, &[*side]).is_enough {
                 self.add_room(*side);
+                is_untouched = false;
             }
         }
     }

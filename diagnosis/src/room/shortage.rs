@@ -10,6 +10,7 @@ use ipam::store::Kind as _;
 use ipam_accounting::facts::NodeId;
 use ipam_accounting::plural::quantity;
 use ipam_inspect::named_pools::PoolUsers;
+use ipam_inspect::tigera::active_pools;
 use ipam_objects::networks::{ASSIGN, CALICO_CONFIG};
 use ipnet::IpNet;
 
@@ -59,6 +60,7 @@ pub(crate) struct Key {
 pub(crate) struct Usage {
     pub free: u128,
     pub usable: u128,
+    pub reserved: u128,
 }
 
 impl Usage {
@@ -115,6 +117,7 @@ impl Key {
                 let counts = tracker.pool_counts(pool);
                 usage.free = usage.free.saturating_add(counts.available);
                 usage.usable = usage.usable.saturating_add(counts.usable());
+                usage.reserved = usage.reserved.saturating_add(counts.reserved);
             }
         }
         usage
@@ -180,6 +183,19 @@ fn deleting_pools(facts: &Facts<'_>, family: Family) -> Option<String> {
         format!(
             "a pool that is being deleted keeps its range from others until it is drained: {}",
             names.phrase(1)
+        )
+    })
+}
+
+/// Names the pools for which the Tigera operator makes every new pod ask for a family.
+fn required_by_tigera(facts: &Facts<'_>, family: Family) -> Option<String> {
+    let names = Affected::of(active_pools(facts.pools, family).map(|row| &row.key));
+    facts.scope.requires_dual_stack().then(|| {
+        format!(
+            "the Tigera operator requests an IPv{} address for every new pod while pool {} is \
+             enabled. If pods need no such address, disable the pool",
+            family.number(),
+            names.phrase(2)
         )
     })
 }
@@ -290,8 +306,13 @@ impl Shortage {
         };
         match &key.lack {
             Lack::Full => match self.usage {
+                Usage {
+                    usable: 0,
+                    reserved: 1..,
+                    ..
+                } => format!("all addresses of {pools} are reserved"),
                 Usage { free: 0, .. } => key.are_full(),
-                Usage { free, usable } => {
+                Usage { free, usable, .. } => {
                     format!("{pools} {has} only {free} of {usable} addresses free")
                 }
             },
@@ -357,6 +378,9 @@ impl Shortage {
         problem.evidence = plan.evidence;
         problem.evidence.extend(self.circumstances(facts, key));
         if matches!(key.lack, Lack::NoPool | Lack::Unselected) {
+            problem
+                .evidence
+                .splice(..0, required_by_tigera(facts, key.family));
             problem.evidence.extend(deleting_pools(facts, key.family));
         }
         let own = BTreeSet::from_iter(self.namings.namespaces());

@@ -1,6 +1,6 @@
 //! The checks that a change must pass.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::IpAddr;
 
@@ -33,6 +33,11 @@ pub(crate) enum Harm {
     OverlapsBlock { block: IpNet, size: u8 },
     /// No pod has used the pool, so others than pods may use its addresses.
     NotForPods,
+    /// New pods would need an address of this family, and get none on these nodes.
+    NewFamily {
+        family: Family,
+        nodes: BTreeSet<String>,
+    },
 }
 
 /// A pod that would lose its last room.
@@ -65,6 +70,13 @@ impl fmt::Display for Harm {
             Self::OverlapsBlock { block, size } => {
                 write!(f, "would overlap block {block} with blocks of size {size}")
             }
+            Self::NewFamily { family, nodes } => write!(
+                f,
+                "would make the Tigera operator request an IPv{} address for every new pod, and \
+                 pods on {} would get none",
+                family.number(),
+                Affected::of(nodes).phrase(NAMED)
+            ),
             Self::NotForPods => f.write_str(
                 "may hand out the addresses of another network: it has neither blocks nor pods, \
                  like a pool that only exempts a network from NAT",
@@ -84,6 +96,7 @@ impl Harm {
             Self::OverlapsPool(_) | Self::OverlapsBlock { .. } => {
                 "use another range, or the block size that its blocks have"
             }
+            Self::NewFamily { .. } => "first add a pool of that family that serves all pods",
             Self::NotForPods => "enable it only if you know that it is meant for pods",
         }
     }
@@ -132,6 +145,9 @@ impl Trial<'_> {
         }
         if !exposed.is_empty() {
             return Some(Harm::Exposes(exposed));
+        }
+        if let Some(harm) = self.harm_of_new_family(change, &after) {
+            return Some(harm);
         }
         let losers = self.losers(change, &after);
         (!losers.is_empty()).then_some(Harm::LastRoom(losers))

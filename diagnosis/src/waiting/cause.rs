@@ -137,6 +137,10 @@ pub(super) enum FixedObstacle {
     /// The address is in its cooldown, or goes to another waiting pod.
     Taken,
     OutsidePools,
+    /// The address is in this pool, which does not allow the use `Workload`.
+    NotForWorkloads {
+        pool: String,
+    },
     /// Strict affinity keeps the addresses of this block from the node of the pod.
     ForeignBlock {
         block: BlockCidr,
@@ -155,6 +159,11 @@ pub(super) enum FixedObstacle {
         node: NodeId,
         leak: PerPod<Leak>,
     },
+    /// The owner of the allocation uses the address.
+    InUse {
+        owner: Option<String>,
+    },
+    /// The address is allocated, and either its use is uncertain or its release is forbidden.
     Allocated {
         owner: Option<String>,
     },

@@ -8,10 +8,12 @@ use ipam::assign::AssignIp;
 use ipam::block::BlockError;
 use ipam::capacity::{Capacity, TrialClock};
 use ipam::error::chain;
-use ipam::pools::PoolError;
+use ipam::pools::{PoolError, Use};
 use ipam::{BlockCidr, Error, Inventory, Ipam, MemStore};
+use ipam_accounting::Verdict;
 use ipam_accounting::facts::OwnerClass;
 use ipam_accounting::inventory::BlockOwner;
+use ipam_objects::capabilities::checks_use_of_fixed_addresses;
 
 use super::Pod;
 use super::cause::{FixedObstacle, PerPod};
@@ -57,7 +59,14 @@ impl<'a> FixedAddresses<'a> {
             .ipam
             .get_or_init(|| self.capacity.trial(dump.store.rows(), self.facts.now));
         let node = self.facts.cache.node_text(pod.node);
-        let error = block_on(ipam.assign_ip(&AssignIp::new(ip, node))).err()?;
+        let mut request = AssignIp::new(ip, node);
+        if checks_use_of_fixed_addresses(self.facts.calico) {
+            request = request.intended_use(Use::Workload);
+        }
+        let error = block_on(ipam.assign_ip(&request)).err()?;
+        if let Error::Pool(PoolError::UseNotAllowed { pool, .. }) = error {
+            return Some(FixedObstacle::NotForWorkloads { pool });
+        }
         // No release helps while strict affinity keeps the address from the node.
         if let Error::Block(BlockError::NotOwner(block, _)) = error {
             return Some(FixedObstacle::ForeignBlock {
@@ -78,10 +87,15 @@ impl<'a> FixedAddresses<'a> {
     /// Returns the obstacle for an address that is allocated.
     fn obstacle_of_allocation(&self, ip: IpAddr) -> Option<FixedObstacle> {
         let cache = self.facts.cache;
-        let (at, _, slot) = cache.allocations_at(ip).next()?;
+        let (at, block, slot) = cache.allocations_at(ip).next()?;
         let owner = cache.owner_text(slot);
         let Some(&leak) = self.forecast.leak(at) else {
-            return Some(FixedObstacle::Allocated { owner });
+            let verdict = cache.member(block, slot, self.facts.now).verdict;
+            return Some(if matches!(verdict, Verdict::Unknown(_)) {
+                FixedObstacle::Allocated { owner }
+            } else {
+                FixedObstacle::InUse { owner }
+            });
         };
         Some(if leak.obstacle.is_none() {
             FixedObstacle::Leaked {

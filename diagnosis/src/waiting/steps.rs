@@ -49,12 +49,21 @@ impl Cause {
             Self::BeforeFirstPool => vec![read_log_of_calico_node(facts)],
             Self::OtherIpam {
                 refusal: Some(_), ..
-            }
-            | Self::HoldsAddress {
+            } => vec![
+                read_events(pod),
+                Step::see(
+                    "if they report an error of Calico's IPAM",
+                    runbooks::NO_ADDRESS,
+                ),
+            ],
+            Self::HoldsAddress {
                 refusal: Some(_), ..
             } => vec![
                 read_events(pod),
-                Step::ask_doctor("for the address, see what gives the node room"),
+                Step::run(
+                    "see how to get a free address for a new sandbox",
+                    Command::ipamctl("room -n").value(pod.namespace),
+                ),
             ],
             Self::MachineWithoutPool { disabled_pool, .. } => {
                 reopen_pool_of_machine(facts, disabled_pool.as_deref())
@@ -111,7 +120,14 @@ impl FixedObstacle {
         let correct = format!("correct the annotation {ADDRESSES} of the pod");
         match self {
             Self::Taken => vec![explain("see the cooldown and the waiting pods", ip)],
-            Self::OutsidePools => vec![edit_pod(pod, &correct)],
+            Self::OutsidePools | Self::NotForWorkloads { .. } => vec![edit_pod(pod, &correct)],
+            Self::InUse { .. } => vec![edit_pod(
+                pod,
+                &format!(
+                    "give the address to only one owner. If this pod replaces the current owner, stop \
+                 that owner first; a Deployment needs the strategy Recreate. Otherwise, {correct}"
+                ),
+            )],
             Self::ForeignBlock { .. } => vec![edit_pod(
                 pod,
                 &format!("run the pod on the node of the block, or {correct}"),

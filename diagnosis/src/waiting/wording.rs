@@ -214,7 +214,12 @@ impl FixedObstacle {
                 name(owner),
                 cache.node_text(*node)
             ),
-            Self::Allocated { owner } => format!("is allocated to {}", name(owner)),
+            Self::NotForWorkloads { pool } => {
+                format!("is in pool {pool}, and that pool does not allow the use Workload")
+            }
+            Self::InUse { owner } | Self::Allocated { owner } => {
+                format!("is allocated to {}", name(owner))
+            }
         }
     }
 }

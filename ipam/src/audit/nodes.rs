@@ -45,6 +45,10 @@ pub struct Installation {
     pub tunnel_pools: Option<TunnelPools>,
     /// What else shows who assigns the addresses of pods.
     pub hints: AssignerHints,
+    /// Whether new pods need both IP families, whatever the running pods have.
+    // Public only for the other crates of this repository.
+    #[doc(hidden)]
+    pub requires_dual_stack: bool,
 }
 
 /// Names of the pools by their encapsulation.
@@ -182,7 +186,7 @@ pub(super) fn node_findings(
         now,
         findings: Vec::new(),
     };
-    let families = usual_families(cluster, &check.pools);
+    let families = usual_families(cluster, scope, &check.pools);
     for id in cluster.live_nodes().filter(|id| !scope.is_left_out(*id)) {
         let Some(facts) = cluster.node_facts(id) else {
             continue;

@@ -74,6 +74,7 @@ pub struct IpamScope {
     /// Those of them for which Calico is not meant.
     unselected_nodes: BTreeSet<NodeId>,
     is_canal: bool,
+    requires_dual_stack: bool,
     /// Whether calico-node has recorded the address of any node. It need not if it only enforces policy.
     records_addresses: bool,
     /// Addresses of all pools; `None` if some may be unknown.
@@ -194,6 +195,7 @@ impl IpamScope {
             foreign_nodes: foreign_nodes(cluster, missing),
             unselected_nodes: BTreeSet::new(),
             is_canal: installation.is_canal,
+            requires_dual_stack: installation.requires_dual_stack,
             records_addresses: nodes.any(|facts| facts.host.has_calico_node),
             pools: if is_lost { None } else { pools },
             is_lost,
@@ -248,6 +250,13 @@ impl IpamScope {
             self.foreign_nodes.extend(nodes.keys());
         }
         self
+    }
+
+    /// Returns whether new pods need both IP families, whatever the running pods have.
+    // Public only for the other crates of this repository.
+    #[doc(hidden)]
+    pub fn requires_dual_stack(&self) -> bool {
+        self.requires_dual_stack
     }
 
     /// Returns whether Calico seems to keep its data in etcd, so that nothing of it can be judged.

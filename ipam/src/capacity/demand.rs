@@ -15,7 +15,7 @@ use crate::audit::scope::{bypasses_ipam, primary};
 use crate::clock::Time;
 use crate::model::PoolKind;
 use crate::per_family::PerFamily;
-use crate::pools::{Enabled, Family, PoolError, deselects, enabled};
+use crate::pools::{Enabled, Family, PoolError, Use, deselects, enabled};
 use crate::selector::Labels;
 use crate::store::Row;
 
@@ -76,8 +76,15 @@ pub(crate) fn families_in_use(cluster: &Inventory) -> Option<Vec<Family>> {
 }
 
 /// Returns the families that most pods have: a cluster may have pools of another one. Without pods,
-/// returns IPv6 if only that has pools.
-pub(crate) fn usual_families(cluster: &Inventory, pools: &PerFamily<Vec<Enabled>>) -> Vec<Family> {
+/// returns IPv6 if only that has pools. Returns both if the installation requires both.
+pub(crate) fn usual_families(
+    cluster: &Inventory,
+    scope: &IpamScope,
+    pools: &PerFamily<Vec<Enabled>>,
+) -> Vec<Family> {
+    if scope.requires_dual_stack() {
+        return FAMILIES.into();
+    }
     families_in_use(cluster).unwrap_or_else(|| {
         if pools.v4.is_empty() && !pools.v6.is_empty() {
             vec![Family::V6]
@@ -150,7 +157,7 @@ impl<'a> Demand<'a> {
             v4: enabled(pools, Family::V4),
             v6: enabled(pools, Family::V6),
         };
-        let families = usual_families(cluster, &pools);
+        let families = usual_families(cluster, scope, &pools);
         let pools = pools
             .v4
             .into_iter()
@@ -230,12 +237,13 @@ impl<'a> Demand<'a> {
     }
 
     /// Returns whether pods need a family. The annotation of the namespace decides that, or else
-    /// the pods on the node, or else those of the cluster.
+    /// the installation, or else the pods on the node, or else those of the cluster.
     fn needs_family(&self, node: NodeId, family: Family, namespace: &NamespaceRequest) -> bool {
         if let Some([v4, v6]) = namespace.families {
             return PerFamily { v4, v6 }[family];
         }
         match self.pods_on(node) {
+            _ if self.scope.requires_dual_stack() => true,
             Some(pods) if pods.addressed.all > 0 => pods.addressed.by_family[family] > 0,
             _ => self.families.contains(&family),
         }
@@ -271,8 +279,20 @@ impl<'a> Demand<'a> {
         if !requested.is_empty() {
             return Some(survey.node(&request.pools(family, &requested), family, labels));
         }
-        let needs_pool = !used.is_empty() || self.has_stuck_pod(node, name, survey.now());
+        let needs_pool = !used.is_empty()
+            || self.has_stuck_pod(node, name, survey.now())
+            || self.scope.requires_dual_stack() && self.serves_pods(node, &labels);
         needs_pool.then_some(room)
+    }
+
+    /// Returns whether pods with addresses run on a node, or a pool of any family is meant for them.
+    fn serves_pods(&self, node: NodeId, labels: &Labels) -> bool {
+        let is_for_node = |EnabledPool { pool, .. }: &EnabledPool| {
+            pool.pool.allows(Use::Workload) && !pool.pool.manual && !deselects(pool, labels)
+        };
+        self.pods_on(node)
+            .is_some_and(|pods| pods.addressed.all > 0)
+            || self.pools.iter().any(is_for_node)
     }
 
     /// Returns the pools that pods must have asked for, to have addresses in `blocks`.

@@ -78,7 +78,11 @@ pub(super) fn blocks_of(loaded: &Loaded, name: &str, now: Time) -> Result<NodeBl
         loaded.config().block_limit()
     };
     let usual = loaded.dump.requests.default_families();
-    let [needs_v4, needs_v6] = usual.unwrap_or([true, false]);
+    let [needs_v4, needs_v6] = if loaded.scope().requires_dual_stack() {
+        [true, true]
+    } else {
+        usual.unwrap_or([true, false])
+    };
     let mut shortages = Vec::new();
     if needs_v4 && let Some(shortage) = &v4.shortage {
         shortages.push(format!("no IPv4 address: {shortage}"));

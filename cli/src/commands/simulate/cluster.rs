@@ -290,6 +290,7 @@ impl<'a> Population<'a> {
         &self,
         args: &SimulateArgs,
         capacity: &Capacity,
+        demand: &Demand<'_>,
         new: &[Host],
         now: Time,
     ) -> usize {
@@ -303,7 +304,7 @@ impl<'a> Population<'a> {
         }
         let mut survey = capacity.survey(now);
         let old = self.old.iter().filter(|(node, _)| {
-            let rooms = self.demand.rooms(&mut survey, *node, &namespace);
+            let rooms = demand.rooms(&mut survey, *node, &namespace);
             rooms.iter().any(|(_, room)| room.total() == 0)
         });
         let old = old.count();
@@ -402,7 +403,9 @@ pub(super) fn run(args: &SimulateArgs) -> Result<CommandResult, Error> {
     let before = loaded.capacity()?;
     let scope = loaded.scope();
     let mut changed = Changed::new(args, &loaded, &before)?;
-    let demand = Demand::of(&loaded.cache, &scope, changed.capacity.pool_rows());
+    let demand_before = Demand::of(&loaded.cache, &scope, before.pool_rows());
+    let scope_after = loaded.scope_with_pools(changed.capacity.pool_rows());
+    let demand = Demand::of(&loaded.cache, &scope_after, changed.capacity.pool_rows());
     let all = Population::new(args, &loaded, demand, changed.capacity.pool_rows())?;
     let nodes = all.old.len() + all.new.len();
     let added = all.new.len() * all.pods_per_node + args.add_pods.unwrap_or(0);
@@ -450,14 +453,14 @@ pub(super) fn run(args: &SimulateArgs) -> Result<CommandResult, Error> {
     let summary = SimulationSummary {
         before: ClusterFigures {
             nodes: all.old.len(),
-            nodes_without_room: all.without_room(args, &before, &[], now),
+            nodes_without_room: all.without_room(args, &before, &demand_before, &[], now),
             pods: all.pods,
             pods_without_address: all.waiting.values().sum(),
             ..sums(&old)
         },
         after: ClusterFigures {
             nodes,
-            nodes_without_room: all.without_room(args, &after, &all.new, now),
+            nodes_without_room: all.without_room(args, &after, &all.demand, &all.new, now),
             pods: all.pods + added,
             pods_without_address: of_pods.map(|s| s.missing).sum(),
             ..sums(&new)

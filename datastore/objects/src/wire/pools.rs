@@ -29,9 +29,9 @@ fn texts(fields: &Fields<'_>, name: &str) -> Result<Vec<String>, FieldError> {
 
 impl Wire for PoolKind {
     /// Leaves all fields in the object, so that an update changes only those that `put` writes.
-    fn take(object: &mut WireObject, _: ApiGroup) -> Result<(String, Pool, bool), FieldError> {
+    fn take(object: &mut WireObject, group: ApiGroup) -> Result<(String, Pool, bool), FieldError> {
         let name = object.name().to_owned();
-        let deleting = object.metadata("deletionTimestamp").is_some() || hidden_deletion(object);
+        let deleting = is_deleting(object, group);
         let conditions = object
             .0
             .get("status")
@@ -165,10 +165,17 @@ fn hidden_metadata(metadata: &Value) -> Value {
     hidden.unwrap_or_default()
 }
 
-/// Returns whether the v3 metadata of a v1 object has a deletion timestamp.
-fn hidden_deletion(object: &WireObject) -> bool {
-    let metadata = object.0.get("metadata");
-    metadata.is_some_and(|m| hidden_metadata(m)["deletionTimestamp"].is_string())
+/// Returns whether Calico sees a deletion timestamp on a pool. If an object of v1 has the annotation
+/// with its metadata, Calico reads only that annotation, and keeps assigning from a pool that a
+/// finalizer holds.
+fn is_deleting(object: &WireObject, group: ApiGroup) -> bool {
+    let hidden = object.0.get("metadata").map(hidden_metadata);
+    match hidden {
+        Some(hidden) if group == ApiGroup::V1 && hidden.is_object() => {
+            hidden["deletionTimestamp"].is_string()
+        }
+        _ => object.metadata("deletionTimestamp").is_some(),
+    }
 }
 
 /// Label of the pools that the Tigera operator manages.

@@ -1,0 +1,88 @@
+//! The IP families that the Tigera operator writes into the CNI configuration.
+//!
+//! From Calico v3.28, it makes every new pod ask for each family that has a pool which is not
+//! disabled. It ignores the selectors, the mode and the uses of that pool. The running pods do not
+//! show this, because they keep the addresses that they have.
+
+use std::collections::BTreeMap;
+
+use ipam::model::PoolKind;
+use ipam::pools::Family;
+use ipam::{Inventory, Row, Time};
+use ipam_accounting::facts::{NodeId, OwnerClass, PodFacts, PodId, UnixSeconds};
+use ipam_objects::capabilities::{Capabilities, derives_families_from_pools};
+use serde_json::Value;
+
+/// Returns the pools for which the Tigera operator makes pods ask for a family.
+pub fn active_pools(
+    pools: &[Row<PoolKind>],
+    family: Family,
+) -> impl Iterator<Item = &Row<PoolKind>> {
+    pools.iter().filter(move |row| {
+        let cidr = row.value.cidr.as_ref();
+        !row.value.disabled && cidr.is_ok_and(|cidr| Family::of(*cidr) == family)
+    })
+}
+
+/// Returns whether every new pod needs both families, unless an annotation chooses. A pod that has
+/// started with one family under these pools outweighs the prediction.
+pub fn requires_dual_stack(
+    cache: &Inventory,
+    calico: &Capabilities,
+    pools: &[Row<PoolKind>],
+) -> bool {
+    let families = [Family::V4, Family::V6];
+    let has_pool = |family| active_pools(pools, family).next().is_some();
+    if !derives_families_from_pools(calico) || !families.into_iter().all(has_pool) {
+        return false;
+    }
+    let first_pool = |family| active_pools(pools, family).filter_map(created).min();
+    let [Some(v4), Some(v6)] = families.map(first_pool) else {
+        return true;
+    };
+    !has_single_stack_pod_since(cache, v4.max(v6))
+}
+
+fn created(pool: &Row<PoolKind>) -> Option<Time> {
+    let object: Value = serde_json::from_str(pool.extra.text()?).ok()?;
+    object["metadata"]["creationTimestamp"]
+        .as_str()?
+        .parse()
+        .ok()
+}
+
+/// Returns whether a pod has started with one family since a time. calico-node installs the CNI
+/// configuration when it starts, so only pods count that are newer than calico-node on their node.
+fn has_single_stack_pod_since(cache: &Inventory, since: Time) -> bool {
+    let mut configured = BTreeMap::<NodeId, Option<Time>>::new();
+    let mut latest_start = BTreeMap::<NodeId, Option<Time>>::new();
+    for (id, pod) in cache.live_pods() {
+        let Some(node) = pod.node else {
+            continue;
+        };
+        if pod.host_network {
+            let (namespace, name) = cache.pod_name(id);
+            if namespace == "calico-system" && name.starts_with("calico-node-") {
+                configured.insert(node, pod.created.and_then(UnixSeconds::time));
+            }
+        } else if let Some(start) = single_stack_start(cache, id, pod) {
+            let latest = latest_start.entry(node).or_default();
+            *latest = Some(start).max(*latest);
+        }
+    }
+    latest_start.into_iter().any(|(node, start)| {
+        start > Some(since) && start > configured.get(&node).copied().flatten()
+    })
+}
+
+/// Returns when a pod has started, if Calico's IPAM has given it addresses of only one family.
+fn single_stack_start(cache: &Inventory, id: PodId, pod: &PodFacts) -> Option<Time> {
+    let first = *pod.ips.first()?;
+    let mut primary = pod.ips.iter().take(pod.primary.into());
+    if !pod.vouches() || primary.any(|ip| ip.is_ipv4() != first.is_ipv4()) {
+        return None;
+    }
+    let mut slots = cache.allocations_at(first).map(|(_, _, slot)| slot);
+    let slot = slots.find(|slot| slot.class() == OwnerClass::Pod(id))?;
+    slot.recorded().or_else(|| pod.created?.time())
+}
