@@ -23,7 +23,9 @@ use crate::naming::{NamedBy, Naming};
 use crate::need::{Need, PodNeeds, index_of, is_configured};
 use crate::placement::{FAMILIES, Host};
 use crate::trial::Trial;
-use crate::{Affected, Area, Command, Facts, Forecast, Problem, ProblemKind, Severity, Step};
+use crate::{
+    Affected, Area, Command, Facts, Forecast, Lock, Problem, ProblemKind, Severity, Step, runbooks,
+};
 
 pub(crate) use self::remedy::{Growth, Side, require_strict_affinity};
 pub(crate) use self::shortage::{Key, Lack, Shortage, Usage};
@@ -446,13 +448,16 @@ impl<'a> Shortages<'a> {
         let are_low = quantity(nodes.len(), "node is", "nodes are");
         let cause = format!("{are_low} low on room");
         let detail = format!("only {pods} an address on {node}");
+        // While the datastore is locked, `room` refers to `doctor`.
+        let step = if matches!(self.facts.lock, Lock::Locked { .. }) {
+            Step::see("find out what limits each node", runbooks::LOW_ROOM)
+        } else {
+            Step::run("see what limits each node", Command::ipamctl("room"))
+        };
         Some(Problem {
             needs_person: false,
             affected: Affected::of(nodes),
-            steps: vec![Step::run(
-                "see what limits each node",
-                Command::ipamctl("room"),
-            )],
+            steps: vec![step],
             ..Problem::new(ProblemKind::LowOnRoom, Area::Nodes, Severity::Risk, cause)
                 .with_detail(detail)
         })

@@ -190,14 +190,24 @@ fn deleting_pools(facts: &Facts<'_>, family: Family) -> Option<String> {
 /// Names the pools for which the Tigera operator makes every new pod ask for a family.
 fn required_by_tigera(facts: &Facts<'_>, family: Family) -> Option<String> {
     let names = Affected::of(active_pools(facts.pools, family).map(|row| &row.key));
-    facts.scope.requires_dual_stack().then(|| {
-        format!(
-            "the Tigera operator requests an IPv{} address for every new pod while pool {} is \
-             enabled. If pods need no such address, disable the pool",
-            family.number(),
-            names.phrase(2)
-        )
-    })
+    if !facts.scope.requires_dual_stack() {
+        return None;
+    }
+    let rule = format!(
+        "the Tigera operator requests an IPv{} address for every new pod while pool {} is enabled",
+        family.number(),
+        names.phrase(2)
+    );
+    let is_used_by_pods = facts
+        .cache
+        .live_pods()
+        .any(|(_, pod)| pod.vouches() && pod.ips.iter().any(|ip| Family::of_ip(*ip) == family));
+    if is_used_by_pods {
+        return Some(rule);
+    }
+    Some(format!(
+        "{rule}. If pods need no such address, disable the pool"
+    ))
 }
 
 /// All who meet one lack of room.

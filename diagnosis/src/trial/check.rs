@@ -350,6 +350,11 @@ impl Trial<'_> {
         self.subject.capacity.is_reserved(ip)
     }
 
+    /// Returns whether a pod, a tunnel, a node or a Service uses an address in these ranges.
+    pub(crate) fn has_users_in(&self, nets: &[IpNet]) -> bool {
+        !self.subject.users_in(nets).is_empty()
+    }
+
     /// Returns the addresses in these ranges that pods or tunnels use, and that can be assigned.
     pub(crate) fn unprotected_in(&self, nets: &[IpNet]) -> Vec<IpAddr> {
         let mut users = self.subject.users_in(nets);

@@ -41,6 +41,29 @@ fn a_reserved_pool_needs_no_other_pool() {
 }
 
 #[test]
+fn a_reservation_stays_if_it_protects_a_pod_or_a_node() {
+    let cluster = Cluster::new("v3.31.0")
+        .pool("p", "10.0.0.0/28")
+        .reserve("10.0.0.0/28");
+    let cluster = cluster
+        .block("10.0.0.0/29", "a", &[])
+        .waiting("w", "a")
+        .node("a");
+    let address = json!({"status": {"addresses": [{"type": "InternalIP", "address": "10.0.0.9"}]}});
+    for cluster in [
+        cluster.clone().pod("web", "a", "10.0.0.9"),
+        cluster.with(address),
+    ] {
+        for fix in fixes(&cluster, "pool-full") {
+            assert!(
+                fix.contains(ADD_POOL) && !fix.contains("#a-reserved-pool"),
+                "{fix}"
+            );
+        }
+    }
+}
+
+#[test]
 fn a_partly_reserved_pool_is_full_all_the_same() {
     let reservation = json!({"reservedCIDRs": ["10.0.0.8/29"]});
     let cluster = Cluster::new("v3.31.0").node("a").pool("p", "10.0.0.0/28");

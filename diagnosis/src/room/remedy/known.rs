@@ -22,7 +22,7 @@ const NAMED: usize = 3;
 
 impl Planner<'_> {
     /// Names the reservations in full pools. Returns whether they cover the pools completely
-    /// although nothing uses them, in which case another pool is not the fix.
+    /// although no address needs that protection, in which case another pool is not the fix.
     pub(super) fn blames_reservation(&mut self) -> bool {
         let Side { key, shortage } = self.own;
         let Usage {
@@ -35,16 +35,15 @@ impl Planner<'_> {
         let ranges = cidrs_of(rows.filter(|row| key.pools.contains(&row.key)));
         let by = reservations_in(self.facts, &ranges);
         let pools = key.pools_phrase();
-        let mut in_use = self.facts.cache.reported().map(|(ip, _)| ip);
-        if usable > 0 || in_use.any(|ip| ranges.iter().any(|range| range.contains(&ip))) {
+        if usable > 0 || self.draft.trial.has_users_in(&ranges) {
             let addresses = quantity(reserved, "address", "addresses");
             let evidence = format!("{addresses} of {pools} cannot be assigned because of {by}");
             self.plan.evidence.push(evidence);
             return false;
         }
         let text = format!(
-            "remove the range of {pools} from {by}, unless something outside the cluster uses it. \
-             A reservation also applies to pods that request the pool"
+            "remove the range of {pools} from {by}, unless nodes, Services or other hosts use \
+             that range. A reservation also applies to pods that request the pool"
         );
         self.plan
             .steps
