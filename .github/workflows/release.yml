@@ -23,7 +23,7 @@ jobs:
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --no-self-update
       - run: release/macos
         timeout-minutes: 90
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v6
         with:
           name: ${{ matrix.runner }}
           path: target/macos
@@ -54,7 +54,7 @@ jobs:
       - run: |
           apt-get install -y -qq gh
           tests/tools/install --image-packages >> "$GITHUB_PATH"
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@v7
         continue-on-error: true
         with:
           pattern: macos-*

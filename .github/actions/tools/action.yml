@@ -21,7 +21,7 @@ runs:
       with:
         go-version-file: tests/tools/go.mod
         cache: false
-    - uses: actions/cache@v4
+    - uses: actions/cache@v5
       with:
         path: ~/.cache/ipam-tools/programs
         key: tools-${{ hashFiles('tests/tools/install', 'tests/tools/go.*') }}
