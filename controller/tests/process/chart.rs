@@ -3,6 +3,7 @@
 
 mod image;
 mod mode;
+mod notes;
 mod own_pod;
 mod releases;
 mod replicas;

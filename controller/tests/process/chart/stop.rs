@@ -51,6 +51,7 @@ async fn emergency_stop_holds_through_upgrades() {
             notes = installation.upgrade(CHART, flags);
             assert_eq!(installation.replicas().await, 0, "{name} {flags:?}");
             assert!(notes.contains("stays stopped"), "{notes}");
+            assert!(!notes.contains("ipam-operator runs"), "{notes}");
         }
 
         installation.scale_as_in(&notes);
