@@ -18,7 +18,7 @@ pub mod promtool;
 pub mod rules;
 
 use ipam_metrics::ALL;
-use ipam_metrics::further::{FURTHER, Visibility};
+use ipam_metrics::further::{FINDINGS, FURTHER, Visibility};
 
 /// Target labels that differ between replicas, or before and after an upgrade. The last three come
 /// from configurations that copy all labels of a pod.
@@ -61,13 +61,14 @@ fn bridge_gaps(query: &str) -> String {
     let mut out = parts.next().unwrap_or_default().to_owned();
     for part in parts {
         let (series, rest) = split_argument(part);
-        // A new leader replaces the gauges of the old one at once. But a standby has conditions
-        // too, and its own must not end those of a leader that has just vanished.
+        // A new leader replaces the gauges of the old one at once, with two exceptions. A standby
+        // has conditions too, and its own must not end those of a leader that has just vanished.
+        // And a new leader reports 0 conflicts until it has confirmed them again.
         let name = series.split('{').next().unwrap_or_default();
         let is_of_all = FURTHER
             .iter()
             .any(|of| of.name == name && of.shown == Visibility::Always);
-        let or = if is_of_all {
+        let or = if is_of_all || name == FINDINGS.name {
             "or"
         } else {
             "or on (cluster, namespace)"

@@ -80,7 +80,7 @@ alerts! {
         "No IPv{{ $labels.ip_version }} addresses are left for pods"
         "Every pool that pods use by default is full, and new pods stay in ContainerCreating. Run \
          `ipamctl doctor` to see what frees or adds addresses.";
-    IPAMAddressConflict Critical "10m"
+    IPAMAddressConflict Critical "2m"
         "M(ipam_findings{kind=~\"used-by-other|used-twice|node-address-used\"}) > 0"
         "Several pods or nodes may use the same address"
         "Addresses that are used by a pod or node other than their owner, or by several of \
@@ -90,8 +90,17 @@ alerts! {
         "sum without (ippool) (M(ipam_used_unallocated) unless on (cluster, ippool) \
          M(ipam_ippool_allocatable) == 0) > 0"
         "Addresses that are in use, but not allocated: {{ $value }}"
-        "Calico IPAM takes these addresses of running pods or tunnels for free, and may give them \
-         to the next pods, as after a restore of etcd. Run `ipamctl adopt` to record them again.";
+        "Calico IPAM considers these addresses of running pods or tunnels unallocated, and may \
+         assign them to new pods. This can happen after a restore of etcd. Run `ipamctl adopt` to \
+         allocate them again, and then `ipamctl doctor` to check for address conflicts.";
+    IPAMAuditDecisionContradicted Warning "1m"
+        "sum without ($replica) (increase(ipam_gc_audit_contradicted_total{$sel}[1h])) > 0"
+        "In enforce mode, ipam-operator would have released an address that was used later"
+        "In audit mode, ipam-operator decided to release an address. A pod or node then reported \
+         the address under the same allocation. Nothing was released. Stay in audit mode until you \
+         know the cause. Run `kubectl -n ipam-operator logs -l \
+         app.kubernetes.io/name=ipam-operator --tail=-1 --ignore-errors | grep 'audit decision \
+         contradicted'` to see the address.";
     IPAMPoolFull Warning "10m"
         "M(ipam_ippool_available) == 0 and on (cluster, ippool) M(ipam_ippool_allocatable) == 1"
         "IP pool {{ $labels.ippool }} is full"
@@ -151,10 +160,10 @@ alerts! {
          `ipamctl check --only leaked` to see which nodes are affected.";
     IPAMLeaksHigh Warning "15m"
         "sum without (ippool, state) \
-         (M(ipam_gc_leaks{state!~\"opted[-_]out|handle[-_]held|node[-_]not[-_]ready\"})) > 100 and \
-         sum without (ippool, state) \
-         (M(ipam_gc_leaks{state!~\"opted[-_]out|handle[-_]held|node[-_]not[-_]ready\"})) > 0.25 * \
-         sum without (ippool, node) (M(ipam_allocations_in_use))"
+         (M(ipam_gc_leaks{state!~\"opted[-_]out|handle[-_]held|node[-_]not[-_]ready|kept\"})) > 100 \
+         and sum without (ippool, state) \
+         (M(ipam_gc_leaks{state!~\"opted[-_]out|handle[-_]held|node[-_]not[-_]ready|kept\"})) > 0.25 \
+         * sum without (ippool, node) (M(ipam_allocations_in_use))"
         "Many of the allocated addresses are leaked"
         "No existing pod, virtual machine or node uses {{ $value }} of the allocated addresses. \
          Either pods end without releasing their addresses, or ipam-operator does not see all \
@@ -180,7 +189,10 @@ alerts! {
          these handles is or may be in use. Run `ipamctl check --only leaked` to list the \
          addresses.";
     IPAMDepartedNodesStuck Warning "2h"
-        "M(ipam_departed_nodes{state=~\"due|in[-_]use|unknown|cooling\"}) > 0"
+        "M(ipam_departed_nodes{state=~\"in[-_]use|unknown|cooling\"}) > 0 or \
+         (M(ipam_departed_nodes{state=\"due\"}) > 0 and on (cluster, namespace) \
+         M(ipam_operator_mode{mode=\"enforce\"}) == 1 unless on (cluster, namespace) \
+         M(ipam_operator_condition{condition=\"Paused\"}) == 1)"
         "Deleted nodes that still have blocks or addresses: {{ $value }} ({{ $labels.state }})"
         "These addresses are missing from the pools. Run `ipamctl top nodes --limit 0 -o wide` to \
          find the nodes, and `ipamctl explain node/NAME` for the reason.";
@@ -207,8 +219,8 @@ alerts! {
          ipam_operator_leader{$sel} == 1"
         "No replica of ipam-operator is the leader"
         "Leaked addresses are not released. Run `kubectl -n ipam-operator logs -l \
-         app.kubernetes.io/name=ipam-operator --tail=-1 | grep 'leader election'` to see the \
-         reason.";
+         app.kubernetes.io/name=ipam-operator --tail=-1 --ignore-errors | grep 'leader election'` \
+         to see the reason.";
     IPAMOperatorTwoLeaders Warning "5m"
         "group without (namespace, $replica) (ipam_operator_leader{$sel}) * on (cluster) \
          group_left () sum by (cluster) (ipam_operator_leader{$sel}) > 1"
@@ -228,7 +240,8 @@ alerts! {
         "ipam-operator has not completed a pass without failures for half an hour"
         "At least one action has failed in every pass for {{ $value | humanizeDuration }}, so \
          some leaked addresses may not be released. Run `kubectl -n ipam-operator logs -l \
-         app.kubernetes.io/name=ipam-operator --tail=-1 | grep 'action failed'` to see the cause.";
+         app.kubernetes.io/name=ipam-operator --tail=-1 --ignore-errors | grep 'action failed'` to \
+         see the cause.";
     IPAMOperatorNotSynced Warning "15m"
         "ipam_operator_watch_synced{$sel} == 0"
         "ipam-operator has no complete list of objects of kind {{ $labels.kind }}"
@@ -279,7 +292,7 @@ alerts! {
         "Actions of ipam-operator fail repeatedly ({{ $labels.class }})"
         "The affected addresses and blocks are not released. ipam-operator retries at increasing \
          intervals. Run `kubectl -n ipam-operator logs -l app.kubernetes.io/name=ipam-operator \
-         --tail=-1 | grep 'action failed'` to see the cause.";
+         --tail=-1 --ignore-errors | grep 'action failed'` to see the cause.";
     IPAMOperatorAuditsFailing Warning "90m"
         "sum without (class, $replica) (increase(ipam_gc_failures_total{$sel, \
          action=\"audit\"}[1h])) > 0"
@@ -316,8 +329,9 @@ alerts! {
         "changes(process_start_time_seconds{$sel}[1h]) > 3"
         "ipam-operator restarts repeatedly"
         "Every restart resets all grace periods. If the restarts are more frequent than the grace \
-         period, no leaked address is released. Run `kubectl -n ipam-operator logs \
-         deploy/ipam-operator --previous` to find the cause.";
+         period, no leaked address is released. Run `kubectl -n ipam-operator logs -l \
+         app.kubernetes.io/name=ipam-operator --previous --tail=50 --prefix --ignore-errors` to \
+         find the cause.";
     IPAMOperatorClockSkew Warning "10m"
         "abs(ipam_operator_clock_skew_seconds{$sel}) > 30"
         "The clocks of ipam-operator and the API server differ by {{ $value | humanizeDuration }}"

@@ -22,19 +22,28 @@ groups:
       description: 'Addresses that are used by a pod or node other than their owner, or by several of them: {{ $value }} (finding {{ $labels.kind }}). Traffic to these addresses may reach the wrong pod. Run `ipamctl doctor` to see which pods to restart.'
       runbook_url: docs/runbooks.md#ipamaddressconflict
       summary: Several pods or nodes may use the same address{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}
-    expr: max without (instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (ipam_findings{job="ipam-operator", kind=~"used-by-other|used-twice|node-address-used"} or on (cluster, namespace) last_over_time(ipam_findings{job="ipam-operator", kind=~"used-by-other|used-twice|node-address-used"}[2m])) > 0
-    for: 10m
+    expr: max without (instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (ipam_findings{job="ipam-operator", kind=~"used-by-other|used-twice|node-address-used"} or last_over_time(ipam_findings{job="ipam-operator", kind=~"used-by-other|used-twice|node-address-used"}[2m])) > 0
+    for: 2m
     labels:
       severity: critical
   - alert: IPAMAddressesNotAllocated
     annotations:
-      description: Calico IPAM takes these addresses of running pods or tunnels for free, and may give them to the next pods, as after a restore of etcd. Run `ipamctl adopt` to record them again.
+      description: Calico IPAM considers these addresses of running pods or tunnels unallocated, and may assign them to new pods. This can happen after a restore of etcd. Run `ipamctl adopt` to allocate them again, and then `ipamctl doctor` to check for address conflicts.
       runbook_url: docs/runbooks.md#ipamaddressesnotallocated
       summary: 'Addresses that are in use, but not allocated: {{ $value }}{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}'
     expr: sum without (ippool) (max without (instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (ipam_used_unallocated{job="ipam-operator"} or on (cluster, namespace) last_over_time(ipam_used_unallocated{job="ipam-operator"}[2m])) unless on (cluster, ippool) max without (instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (ipam_ippool_allocatable{job="ipam-operator"} or on (cluster, namespace) last_over_time(ipam_ippool_allocatable{job="ipam-operator"}[2m])) == 0) > 0
     for: 1m
     labels:
       severity: critical
+  - alert: IPAMAuditDecisionContradicted
+    annotations:
+      description: In audit mode, ipam-operator decided to release an address. A pod or node then reported the address under the same allocation. Nothing was released. Stay in audit mode until you know the cause. Run `kubectl -n ipam-operator logs -l app.kubernetes.io/name=ipam-operator --tail=-1 --ignore-errors | grep 'audit decision contradicted'` to see the address.
+      runbook_url: docs/runbooks.md#ipamauditdecisioncontradicted
+      summary: In enforce mode, ipam-operator would have released an address that was used later{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}
+    expr: sum without (instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (increase(ipam_gc_audit_contradicted_total{job="ipam-operator"}[1h])) > 0
+    for: 1m
+    labels:
+      severity: warning
   - alert: IPAMPoolFull
     annotations:
       description: New pods that must use pool {{ $labels.ippool }} get no address and stay in ContainerCreating. Run `ipamctl doctor` to see these pods, and what gives them addresses.
@@ -121,7 +130,7 @@ groups:
       description: No existing pod, virtual machine or node uses {{ $value }} of the allocated addresses. Either pods end without releasing their addresses, or ipam-operator does not see all pods. Examine some addresses with `ipamctl explain ADDRESS`.
       runbook_url: docs/runbooks.md#ipamleakshigh
       summary: Many of the allocated addresses are leaked{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}
-    expr: sum without (ippool, state) (max without (instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (ipam_gc_leaks{job="ipam-operator", state!~"opted[-_]out|handle[-_]held|node[-_]not[-_]ready"} or on (cluster, namespace) last_over_time(ipam_gc_leaks{job="ipam-operator", state!~"opted[-_]out|handle[-_]held|node[-_]not[-_]ready"}[2m]))) > 100 and sum without (ippool, state) (max without (instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (ipam_gc_leaks{job="ipam-operator", state!~"opted[-_]out|handle[-_]held|node[-_]not[-_]ready"} or on (cluster, namespace) last_over_time(ipam_gc_leaks{job="ipam-operator", state!~"opted[-_]out|handle[-_]held|node[-_]not[-_]ready"}[2m]))) > 0.25 * sum without (ippool, node) (max without (instance, pod, container, endpoint, service, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (ipam_allocations_in_use{job="ipam-operator"} or on (cluster, namespace) last_over_time(ipam_allocations_in_use{job="ipam-operator"}[2m])))
+    expr: sum without (ippool, state) (max without (instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (ipam_gc_leaks{job="ipam-operator", state!~"opted[-_]out|handle[-_]held|node[-_]not[-_]ready|kept"} or on (cluster, namespace) last_over_time(ipam_gc_leaks{job="ipam-operator", state!~"opted[-_]out|handle[-_]held|node[-_]not[-_]ready|kept"}[2m]))) > 100 and sum without (ippool, state) (max without (instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (ipam_gc_leaks{job="ipam-operator", state!~"opted[-_]out|handle[-_]held|node[-_]not[-_]ready|kept"} or on (cluster, namespace) last_over_time(ipam_gc_leaks{job="ipam-operator", state!~"opted[-_]out|handle[-_]held|node[-_]not[-_]ready|kept"}[2m]))) > 0.25 * sum without (ippool, node) (max without (instance, pod, container, endpoint, service, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (ipam_allocations_in_use{job="ipam-operator"} or on (cluster, namespace) last_over_time(ipam_allocations_in_use{job="ipam-operator"}[2m])))
     for: 15m
     labels:
       severity: warning
@@ -166,7 +175,7 @@ groups:
       description: IPAM objects contradict each other, or the addresses that pods and nodes report. Running pods are usually not affected. Run `ipamctl doctor` to see the causes and remedies.
       runbook_url: docs/runbooks.md#ipamfindings
       summary: Audits found {{ $value }} IPAM inconsistencies ({{ $labels.kind }}){{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}
-    expr: max without (instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (ipam_findings{job="ipam-operator", severity=~"warning|error", kind!~"used-by-other|used-twice|node-address-used"} or on (cluster, namespace) last_over_time(ipam_findings{job="ipam-operator", severity=~"warning|error", kind!~"used-by-other|used-twice|node-address-used"}[2m])) > 0
+    expr: max without (instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (ipam_findings{job="ipam-operator", severity=~"warning|error", kind!~"used-by-other|used-twice|node-address-used"} or last_over_time(ipam_findings{job="ipam-operator", severity=~"warning|error", kind!~"used-by-other|used-twice|node-address-used"}[2m])) > 0
     for: 3h
     labels:
       severity: warning
@@ -190,7 +199,7 @@ groups:
       severity: info
   - alert: IPAMOperatorLeaderless
     annotations:
-      description: Leaked addresses are not released. Run `kubectl -n ipam-operator logs -l app.kubernetes.io/name=ipam-operator --tail=-1 | grep 'leader election'` to see the reason.
+      description: Leaked addresses are not released. Run `kubectl -n ipam-operator logs -l app.kubernetes.io/name=ipam-operator --tail=-1 --ignore-errors | grep 'leader election'` to see the reason.
       runbook_url: docs/runbooks.md#ipamoperatorleaderless
       summary: No replica of ipam-operator is the leader{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}
     expr: group without (instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (ipam_operator_leader{job="ipam-operator"}) unless on (cluster, namespace) ipam_operator_leader{job="ipam-operator"} == 1
@@ -217,7 +226,7 @@ groups:
       severity: warning
   - alert: IPAMOperatorStale
     annotations:
-      description: At least one action has failed in every pass for {{ $value | humanizeDuration }}, so some leaked addresses may not be released. Run `kubectl -n ipam-operator logs -l app.kubernetes.io/name=ipam-operator --tail=-1 | grep 'action failed'` to see the cause.
+      description: At least one action has failed in every pass for {{ $value | humanizeDuration }}, so some leaked addresses may not be released. Run `kubectl -n ipam-operator logs -l app.kubernetes.io/name=ipam-operator --tail=-1 --ignore-errors | grep 'action failed'` to see the cause.
       runbook_url: docs/runbooks.md#ipamoperatorstale
       summary: ipam-operator has not completed a pass without failures for half an hour{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}
     expr: time() - max without (instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (ipam_operator_last_successful_pass_timestamp_seconds{job="ipam-operator"} or on (cluster, namespace) last_over_time(ipam_operator_last_successful_pass_timestamp_seconds{job="ipam-operator"}[2m])) > 1800 and on (cluster, namespace) min without (instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (ipam_operator_condition{job="ipam-operator", condition="Synced"} or last_over_time(ipam_operator_condition{job="ipam-operator", condition="Synced"}[2m])) == 1 and on (cluster, namespace) min without (instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (ipam_operator_condition{job="ipam-operator", condition="DatastoreReady"} or last_over_time(ipam_operator_condition{job="ipam-operator", condition="DatastoreReady"}[2m])) == 1
@@ -289,7 +298,7 @@ groups:
       severity: warning
   - alert: IPAMOperatorReleasesFailing
     annotations:
-      description: The affected addresses and blocks are not released. ipam-operator retries at increasing intervals. Run `kubectl -n ipam-operator logs -l app.kubernetes.io/name=ipam-operator --tail=-1 | grep 'action failed'` to see the cause.
+      description: The affected addresses and blocks are not released. ipam-operator retries at increasing intervals. Run `kubectl -n ipam-operator logs -l app.kubernetes.io/name=ipam-operator --tail=-1 --ignore-errors | grep 'action failed'` to see the cause.
       runbook_url: docs/runbooks.md#ipamoperatorreleasesfailing
       summary: Actions of ipam-operator fail repeatedly ({{ $labels.class }}){{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}
     expr: sum without (action, instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (increase(ipam_gc_failures_total{job="ipam-operator", class!="forbidden", action!="audit"}[15m])) > 0
@@ -343,7 +352,7 @@ groups:
       severity: warning
   - alert: IPAMOperatorRestarting
     annotations:
-      description: Every restart resets all grace periods. If the restarts are more frequent than the grace period, no leaked address is released. Run `kubectl -n ipam-operator logs deploy/ipam-operator --previous` to find the cause.
+      description: Every restart resets all grace periods. If the restarts are more frequent than the grace period, no leaked address is released. Run `kubectl -n ipam-operator logs -l app.kubernetes.io/name=ipam-operator --previous --tail=50 --prefix --ignore-errors` to find the cause.
       runbook_url: docs/runbooks.md#ipamoperatorrestarting
       summary: ipam-operator restarts repeatedly{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}
     expr: changes(process_start_time_seconds{job="ipam-operator"}[1h]) > 3

@@ -242,8 +242,7 @@ requests to the cluster.
 {{- index . 1
   | replace $default $label
   | replace "`ipamctl status`" $status
-  | replace "-n ipam-operator " (printf "-n %s " (include "ipam-operator.namespace" $root))
-  | replace "deploy/ipam-operator " (printf "deploy/%s " (include "ipam-operator.fullname" $root)) }}
+  | replace "-n ipam-operator " (printf "-n %s " (include "ipam-operator.namespace" $root)) }}
 {{- end }}
 
 {{/* The scrape settings of a ServiceMonitor or PodMonitor. Arguments: (list root values). */}}

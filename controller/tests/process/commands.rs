@@ -4,11 +4,12 @@
 //! Some commands differ from what a reader would run: `cargo run` starts the binaries built for the
 //! tests, commands that run until Ctrl-C are interrupted after some seconds, and a free port
 //! replaces the admin port. Without a kubelet, `helm --wait` does not wait, `kubectl port-forward`
-//! starts the operator on the forwarded port, `kubectl exec` runs the command here, and
-//! `kubectl logs` only looks up the Deployment.
+//! starts the operator on the forwarded port, and `kubectl exec` runs the command here. The module
+//! `logs` runs `kubectl logs` against pods.
 
 mod emergencies;
 mod incidents;
+mod logs;
 
 use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
@@ -163,7 +164,6 @@ impl Shell {
                 "if [[ \" $* \" == *' port-forward '* ]]; then {kubectl} -n ipam-operator get deploy ipam-operator > /dev/null && \
                  exec timeout 60 ipam-operator run --mode audit --leader-elect=false --listen 127.0.0.1:0 --admin-listen 127.0.0.1:{port}; fi\n\
                  if [[ \" $* \" == *' exec '* ]]; then exec run-in-pod \"$@\"; fi\n\
-                 if [[ \" $* \" == *' logs '* ]]; then exec {kubectl} -n ipam-operator get deploy ipam-operator; fi\n\
                  exec {kubectl} \"$@\""
             ),
         );

@@ -481,3 +481,40 @@ fn every_alert_has_a_runbook() {
         }
     }
 }
+
+/// Returns the thresholds in the query of an alert, as a runbook writes them.
+fn thresholds(query: &str) -> Vec<String> {
+    let words: Vec<&str> = query.split([' ', ')']).collect();
+    let comparisons = words.windows(2).filter(|pair| pair[0].starts_with('>'));
+    let numbers = comparisons.filter_map(|pair| pair[1].parse::<f64>().ok());
+    numbers
+        .filter(|number| *number != 0.0 && *number != 1.0)
+        .map(|number| {
+            if number < 1.0 {
+                format!("{:.0} %", number * 100.0)
+            } else if query.starts_with("time() - ") {
+                format!("{} minutes", number / 60.0)
+            } else {
+                number.to_string()
+            }
+        })
+        .collect()
+}
+
+#[test]
+fn runbooks_state_the_thresholds_of_their_alerts() {
+    assert_eq!(thresholds("(a > 0.9) and b >= 64 and c > 0"), ["90 %", "64"]);
+    let text = std::fs::read_to_string(repo("docs/runbooks.md")).expect("found");
+    let mut missing = Vec::new();
+    for alert in ALERTS {
+        let heading = format!("\n## {}\n\n", alert.name);
+        let (_, runbook) = text.split_once(&heading).expect("a runbook");
+        let summary = runbook.split("\n\n").next().unwrap_or_default();
+        for threshold in thresholds(alert.query) {
+            if !summary.contains(&format!(" {threshold}")) {
+                missing.push(format!("{}: {threshold}", alert.name));
+            }
+        }
+    }
+    assert_eq!(missing, [""; 0]);
+}

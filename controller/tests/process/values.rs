@@ -378,7 +378,6 @@ fn commands_of_alerts_name_the_objects_of_the_release() {
     let objects = format!("{:?}", render(&["--set", values]).expect("valid"));
     for command in [
         "kubectl -n net logs -l app.kubernetes.io/name=leaks ",
-        "kubectl -n net logs deploy/collector ",
         "`ipamctl status --selector app.kubernetes.io/name=leaks`",
     ] {
         assert!(objects.contains(command), "{command}");

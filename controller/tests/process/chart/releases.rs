@@ -212,7 +212,10 @@ fn is_excepted(release: &str, line: &str) -> bool {
         // The hour that the query looked back has moved to this field.
         "IPAMLeaksNotReclaimed.for",
     ];
+    // Conflicts no longer wait for the hourly consistency check, and the alert fires sooner.
+    let sooner = "IPAMAddressConflict.for: \"10m\"";
     versions.iter().any(|label| line.contains(label))
+        || line.contains(sooner)
         || release == "251a9ad" && of_251a9ad.iter().any(|part| line.contains(part))
 }
 

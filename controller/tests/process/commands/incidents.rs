@@ -11,7 +11,7 @@ use ipam_objects::ApiGroup;
 use super::{SET_VALUE, Shell, blocks, repo, start_cluster};
 
 pub(super) const OPERATIONS: &str = "docs/operations.md";
-const RUNBOOKS: &str = "docs/runbooks.md";
+pub(super) const RUNBOOKS: &str = "docs/runbooks.md";
 
 /// An address of the example whose pod does not exist.
 const LEAKED: &str = "10.48.7.10";
