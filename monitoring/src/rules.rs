@@ -189,10 +189,7 @@ alerts! {
          these handles is or may be in use. Run `ipamctl check --only leaked` to list the \
          addresses.";
     IPAMDepartedNodesStuck Warning "2h"
-        "M(ipam_departed_nodes{state=~\"in[-_]use|unknown|cooling\"}) > 0 or \
-         (M(ipam_departed_nodes{state=\"due\"}) > 0 and on (cluster, namespace) \
-         M(ipam_operator_mode{mode=\"enforce\"}) == 1 unless on (cluster, namespace) \
-         M(ipam_operator_condition{condition=\"Paused\"}) == 1)"
+        "M(ipam_departed_nodes{state=~\"due|in[-_]use|unknown|cooling\"}) > 0"
         "Deleted nodes that still have blocks or addresses: {{ $value }} ({{ $labels.state }})"
         "These addresses are missing from the pools. Run `ipamctl top nodes --limit 0 -o wide` to \
          find the nodes, and `ipamctl explain node/NAME` for the reason.";
