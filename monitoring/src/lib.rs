@@ -1,9 +1,10 @@
 //! Alerts and dashboards, written in a short form. The test that checks them also generates the
 //! files of the chart.
 //!
-//! In a query, `M(x)` and `m(x)` are the maximum and minimum of a gauge over all replicas, and `C(x)`
-//! is the rate of a counter on all replicas. `$sel` is the selector of the operator's series, and
-//! `$replica` is the list of labels that only distinguish replicas.
+//! In a query, `M(x)` and `m(x)` are the maximum and minimum of a gauge over all replicas. `C(x)`
+//! is the rate of a counter on all replicas, and `H(x)` its increase in the past hour. `$sel` is the
+//! selector of the operator's series, and `$replica` is the list of labels that only distinguish
+//! replicas.
 //!
 //! | | In a rule | In a panel |
 //! |---|---|---|
@@ -113,7 +114,7 @@ fn split_argument(text: &str) -> (&str, &str) {
 fn expand(short: &str, selector: &str, combine: impl Fn(&str, &str, &str) -> String) -> String {
     let mut out = String::new();
     let mut rest = short;
-    while let Some(at) = rest.find(['M', 'm', 'C']) {
+    while let Some(at) = rest.find(['M', 'm', 'C', 'H']) {
         let (before, from) = rest.split_at(at);
         out.push_str(before);
         let inside_name =
@@ -131,6 +132,7 @@ fn expand(short: &str, selector: &str, combine: impl Fn(&str, &str, &str) -> Str
         out.push_str(&match &from[..1] {
             "M" => combine("max", name, &series),
             "m" => combine("min", name, &series),
+            "H" => combine("sum", name, &format!("increase({series}[1h])")),
             _ => combine("sum", name, &format!("rate({series}[$__rate_interval])")),
         });
         rest = after;

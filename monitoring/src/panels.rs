@@ -1,92 +1,150 @@
 //! Panels and dashboards in the JSON format of Grafana 11 and later.
 
+mod dashboard;
+mod format;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use ipam_metrics::ALL;
 use ipam_metrics::further::FURTHER;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
-use super::{PANEL_SELECTOR, panel_query, series};
+pub use self::dashboard::{Dashboard, Row, Variable};
+pub use self::format::Format;
+use super::{panel_query, series};
+
+/// Width of a dashboard, in the units of Grafana's grid.
+const GRID_WIDTH: u32 = 24;
 
 /// Visualisation of a panel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Look {
-    /// Last value of each series.
+    /// Current value of each series.
     Stat,
     /// Lines over time.
     Lines,
     /// Stacked lines over time.
     Stacked,
-    /// States over time; 1 means yes.
+    /// States over time.
     States,
     /// Table with a row per set of labels and a column per query.
     Table,
+}
+
+struct Query {
+    /// Legend, or title of the column.
+    name: &'static str,
+    /// Query in short form.
+    short: String,
+    /// Format that replaces the format of the panel.
+    format: Option<Format>,
+}
+
+/// A column of a table that shows a label.
+struct LabelColumn {
+    label: &'static str,
+    title: &'static str,
+}
+
+/// A link from the values of a label to a dashboard that has a variable of the same name.
+#[derive(Clone, Copy)]
+struct Link {
+    label: &'static str,
+    uid: &'static str,
+}
+
+impl Link {
+    fn json(self, value: &str) -> Value {
+        let Self { label, uid } = self;
+        let url = format!(
+            "/d/{uid}?var-{label}={value}&${{datasource:queryparam}}&${{cluster:queryparam}}&\
+             ${{job:queryparam}}&${{__url_time_range}}"
+        );
+        json!([{ "title": "Open the dashboard", "url": url }])
+    }
 }
 
 /// A panel.
 pub struct Panel {
     title: &'static str,
     look: Look,
-    unit: &'static str,
     width: u32,
-    /// Legend or column title, and query in short form.
-    queries: Vec<(&'static str, String)>,
-    /// Colours, each with the value from which it applies.
-    colors: Vec<(&'static str, f64)>,
-    /// Words for the values 0, 1 and so on.
-    words: Vec<&'static str>,
-    link: Option<(&'static str, &'static str)>,
+    height: u32,
+    format: Format,
+    queries: Vec<Query>,
+    labels: Vec<LabelColumn>,
+    /// Fixed colours, by the first word of the legend.
+    series_colors: &'static [(&'static str, &'static str)],
+    link: Option<Link>,
     /// Description; empty for the help texts of the metrics.
     about: &'static str,
 }
 
 impl Panel {
-    /// Creates a panel; the width is in 24ths of the dashboard.
-    pub fn new(
-        title: &'static str,
-        look: Look,
-        unit: &'static str,
-        width: u32,
-        queries: &[(&'static str, &str)],
-    ) -> Self {
-        let queries = queries
-            .iter()
-            .map(|(legend, q)| (*legend, (*q).to_owned()))
-            .collect();
+    /// Creates a panel without queries. The width is in 24ths of the dashboard.
+    pub fn new(title: &'static str, look: Look, width: u32, format: Format) -> Self {
         Self {
             title,
             look,
-            unit,
             width,
-            queries,
-            colors: Vec::new(),
-            words: Vec::new(),
+            height: if look == Look::Stat { 4 } else { 8 },
+            format,
+            queries: Vec::new(),
+            labels: Vec::new(),
+            series_colors: &[],
             link: None,
             about: "",
         }
     }
 
-    /// Sets the values from which the panel is yellow and red.
+    /// Creates a table without columns.
+    pub fn table(title: &'static str, width: u32) -> Self {
+        // With a numeric unit, Grafana would reformat labels that look like numbers.
+        Self::new(title, Look::Table, width, Format::unit("string"))
+    }
+
+    /// Adds a query in short form, with its legend. In a table, a query without a name contributes
+    /// only its labels.
     #[must_use]
-    pub fn thresholds(mut self, yellow: f64, red: f64) -> Self {
-        self.colors = vec![("green", 0.0), ("yellow", yellow), ("red", red)];
+    pub fn query(mut self, name: &'static str, short: &str) -> Self {
+        self.queries.push(Query {
+            name,
+            short: short.into(),
+            format: None,
+        });
         self
     }
 
-    /// Makes the panel red if nothing is left.
+    /// Adds a column of a table, or a value of a tile, that has its own format.
     #[must_use]
-    pub fn red_at_zero(mut self) -> Self {
-        self.colors = vec![("red", 0.0), ("green", 1.0)];
+    pub fn value(mut self, name: &'static str, format: Format, short: &str) -> Self {
+        self.queries.push(Query {
+            name,
+            short: short.into(),
+            format: Some(format),
+        });
         self
     }
 
-    /// Sets a word and a colour for each of the values 0, 1 and so on.
+    /// Adds a column that shows a label. These columns come before those of the queries.
     #[must_use]
-    pub fn states(mut self, states: &[(&'static str, &'static str)]) -> Self {
-        for (value, (word, color)) in (0..).zip(states) {
-            self.words.push(word);
-            self.colors.push((color, f64::from(value)));
-        }
+    pub fn label(mut self, title: &'static str, label: &'static str) -> Self {
+        self.labels.push(LabelColumn { label, title });
+        self
+    }
+
+    /// Sets the height, in Grafana's units of 38 pixels.
+    #[must_use]
+    pub fn height(mut self, height: u32) -> Self {
+        self.height = height;
+        self
+    }
+
+    /// Gives a fixed colour to each series whose legend starts with a word. Otherwise the colour of
+    /// a series depends on its position.
+    #[must_use]
+    pub fn series_colors(mut self, colors: &'static [(&'static str, &'static str)]) -> Self {
+        self.series_colors = colors;
         self
     }
 
@@ -94,6 +152,13 @@ impl Panel {
     #[must_use]
     pub fn about(mut self, text: &'static str) -> Self {
         self.about = text;
+        self
+    }
+
+    /// Links the values of a label to another dashboard, as its variable of the same name.
+    #[must_use]
+    pub fn links(mut self, label: &'static str, uid: &'static str) -> Self {
+        self.link = Some(Link { label, uid });
         self
     }
 
@@ -110,19 +175,12 @@ impl Panel {
         let names: BTreeSet<String> = self
             .queries
             .iter()
-            .flat_map(|(_, query)| series(&panel_query(query)))
+            .flat_map(|query| series(&panel_query(&query.short)))
             .collect();
         let texts = names
             .iter()
             .filter_map(|name| help.get(name.trim_end_matches("_bucket")).copied());
         texts.collect::<Vec<_>>().join("\n\n")
-    }
-
-    /// Links the values of a label to another dashboard, as its variable of the same name.
-    #[must_use]
-    pub fn leads(mut self, column: &'static str, uid: &'static str) -> Self {
-        self.link = Some((column, uid));
-        self
     }
 
     fn json(&self, id: usize, x: u32, y: u32) -> Value {
@@ -132,296 +190,190 @@ impl Panel {
             Look::States => "state-timeline",
             Look::Table => "table",
         };
-        let now = matches!(self.look, Look::Stat | Look::Table);
-        let target = |(i, (legend, query)): (usize, &(&str, String))| {
-            let ref_id = char::from(b'A' + i as u8).to_string();
-            let format = if self.look == Look::Table {
-                "table"
-            } else {
-                "time_series"
-            };
-            json!({
-                "refId": ref_id, "expr": panel_query(query), "legendFormat": legend,
-                    "instant": now, "range": !now, "format": format,
-                "datasource": source(),
-            })
-        };
         let mut panel = json!({
-            "id": id, "title": self.title, "description": self.description(), "type": kind, "datasource": source(),
-            "gridPos": { "h": self.height(), "w": self.width, "x": x, "y": y },
-            "targets": self.queries.iter().enumerate().map(target).collect::<Vec<_>>(),
+            "id": id,
+            "title": self.title,
+            "description": self.description(),
+            "type": kind,
+            "datasource": source(),
+            "gridPos": { "h": self.height, "w": self.width, "x": x, "y": y },
+            "targets": self.targets(),
             "fieldConfig": { "defaults": self.defaults(), "overrides": self.overrides() },
             "options": self.options(),
         });
         if self.look == Look::Table {
-            panel["transformations"] = self.columns();
+            panel["transformations"] = self.transformations();
         }
         panel
     }
 
-    fn has_colors(&self) -> bool {
-        !self.colors.is_empty()
-    }
-
-    fn height(&self) -> u32 {
-        match self.look {
-            Look::Stat => 4,
-            // Such a table describes a pool or the replicas, in few rows.
-            Look::Table if self.width == 24 && self.queries.len() == 1 => 5,
-            _ => 8,
-        }
+    fn targets(&self) -> Vec<Value> {
+        let is_instant = matches!(self.look, Look::Stat | Look::Table);
+        let format = if self.look == Look::Table {
+            "table"
+        } else {
+            "time_series"
+        };
+        let target = |(query, id): (&Query, char)| {
+            json!({
+                "refId": id,
+                "expr": panel_query(&query.short),
+                "legendFormat": query.name,
+                "instant": is_instant,
+                "range": !is_instant,
+                "format": format,
+                "datasource": source(),
+            })
+        };
+        self.queries.iter().zip('A'..).map(target).collect()
     }
 
     fn defaults(&self) -> Value {
-        // "No data" gets the first colour, and must not look fine.
-        let mut steps = vec![json!({ "color": "text", "value": null })];
-        for (color, from) in &self.colors {
-            steps.push(json!({ "color": color, "value": from }));
-        }
-        let stacking = if self.look == Look::Stacked {
-            "normal"
-        } else {
-            "none"
-        };
-        let mappings = match self.look {
-            Look::States => json!([{ "type": "value", "options": {
-                "0": { "text": "no", "color": "#6b7280", "index": 0 }, "1": { "text": "yes",
-                    "color": "#2f6fb2", "index": 1 } } }]),
-            _ if self.words.is_empty() => json!([]),
-            _ => {
-                let word = |(value, word): (usize, _)| (value.to_string(), json!({ "text": word }));
-                let words = Value::from_iter(self.words.iter().enumerate().map(word));
-                json!([{ "type": "value", "options": words }])
-            }
-        };
-        let custom = match self.look {
+        let mut defaults = Value::from(self.format.options());
+        let is_stacked = self.look == Look::Stacked;
+        defaults["custom"] = match self.look {
             Look::Lines | Look::Stacked => json!({
-                "drawStyle": "line", "lineWidth": 1,
-                    "fillOpacity": if self.look == Look::Stacked { 40 } else { 8 },
-                    "showPoints": "never",
-                "stacking": { "mode": stacking, "group": "A" }, "thresholdsStyle": {
-                    "mode": if self.has_colors() { "dashed" } else { "off" } },
+                "drawStyle": "line",
+                "lineWidth": 1,
+                "fillOpacity": if is_stacked { 40 } else { 8 },
+                "showPoints": "never",
+                "stacking": { "mode": if is_stacked { "normal" } else { "none" }, "group": "A" },
+                "thresholdsStyle": {
+                    "mode": if self.format.has_thresholds() { "dashed" } else { "off" },
+                },
             }),
             Look::States => json!({ "fillOpacity": 70, "lineWidth": 0 }),
             Look::Table => json!({ "align": "auto", "inspect": false }),
             Look::Stat => json!({}),
         };
-        let color = if self.look == Look::Stat || self.has_colors() {
-            "thresholds"
-        } else {
-            "palette-classic"
+        defaults["color"]["mode"] = match self.look {
+            Look::Stat | Look::Table => "thresholds".into(),
+            Look::Lines | Look::Stacked | Look::States => "palette-classic".into(),
         };
-        let links = match (self.look, self.link) {
-            (Look::Table, _) | (_, None) => json!([]),
-            (_, Some(link)) => open(link, &format!("${{__field.labels.{}}}", link.0)),
-        };
-        json!({
-            "unit": self.unit, "links": links, "mappings": mappings, "custom": custom, "color": { "mode": if self.look == Look::Lines { "palette-classic" } else { color } },
-            "thresholds": { "mode": "absolute", "steps": steps },
-        })
+        if let Some(link) = self.link
+            && self.look != Look::Table
+        {
+            defaults["links"] = link.json(&format!("${{__field.labels.{}}}", link.label));
+        }
+        defaults
     }
 
-    fn overrides(&self) -> Value {
+    fn overrides(&self) -> Vec<Value> {
         let mut all = Vec::new();
-        if let Some(link) = self.link.filter(|_| self.look == Look::Table) {
-            all.push(json!({
-                "matcher": { "id": "byName", "options": link.0 },
-                "properties": [{ "id": "links", "value": open(link, "${__value.raw}") }],
-            }));
-        }
-        if self.look == Look::Table {
-            let column = |(title, unit, steps): (&str, &str, Value)| {
-                json!({ "matcher": { "id": "byName", "options": title }, "properties": [
-                    { "id": "unit", "value": unit },
-                    { "id": "thresholds", "value": { "mode": "absolute", "steps": steps } },
-                    // Otherwise the column inherits one fixed colour, whatever its thresholds.
-                    { "id": "color", "value": { "mode": "thresholds" } },
-                    { "id": "custom.cellOptions", "value": { "type": "color-text" } },
-                ] })
+        for query in &self.queries {
+            let Some(format) = &query.format else {
+                continue;
             };
-            let fill = json!([{ "color": "text", "value": null },
-                { "color": "yellow", "value": 0.8 }, { "color": "red", "value": 0.9 }]);
-            let days = json!([{ "color": "red", "value": null }, { "color": "yellow", "value": 1 },
-                { "color": "text", "value": 7 }]);
-            all.extend(
-                [
-                    ("Fill", "percentunit", fill),
-                    ("Time until full", "d", days),
-                ]
-                .map(column),
-            );
+            let mut options = Value::from(format.options());
+            if self.look == Look::Table {
+                options["custom.cellOptions"] = json!({ "type": "color-text" });
+            }
+            all.push(field_override("byName", query.name, &options));
         }
-        Value::Array(all)
+        for column in &self.labels {
+            if let Some(link) = self.link
+                && link.label == column.label
+            {
+                let options = json!({ "links": link.json("${__value.raw}") });
+                all.push(field_override("byName", column.title, &options));
+            }
+        }
+        for (word, color) in self.series_colors {
+            // With `compatibility: 251a9ad`, label values have underscores instead of hyphens.
+            let pattern = format!("/^{}( |$)/", word.replace('-', "[-_]"));
+            let options = json!({ "color": { "mode": "fixed", "fixedColor": color } });
+            all.push(field_override("byRegexp", &pattern, &options));
+        }
+        all
     }
 
     fn options(&self) -> Value {
         match self.look {
             Look::Stat => {
-                json!({ "reduceOptions": { "calcs": ["lastNotNull"] },
-                    "colorMode": if self.has_colors() { "value" } else { "none" },
-                    "textMode": "auto", "graphMode": "none", "justifyMode": "auto",
-                    "orientation": "auto", "wideLayout": true,
-                    "showPercentChange": false, "percentChangeColorMode": "standard" })
+                // In the mode `auto`, Grafana hides the name of a single value.
+                let has_names = self.queries.iter().any(|query| !query.name.is_empty());
+                json!({
+                    "reduceOptions": { "calcs": ["lastNotNull"] },
+                    "colorMode": "value",
+                    "textMode": if has_names { "value_and_name" } else { "value" },
+                    "graphMode": "none",
+                    "justifyMode": "auto",
+                    "orientation": "auto",
+                    "wideLayout": true,
+                    "showPercentChange": false,
+                    "percentChangeColorMode": "standard",
+                })
             }
-            Look::Lines | Look::Stacked => {
-                json!({ "legend": { "showLegend": true, "displayMode": "table", "placement": "bottom",
-                    "calcs": ["lastNotNull", "max"] }, "tooltip": { "mode": "multi",
-                    "sort": "desc" } })
-            }
-            Look::States => {
-                json!({ "mergeValues": true, "showValue": "never", "rowHeight": 0.9,
-                    "tooltip": { "mode": "single", "sort": "none" },
-                    "legend": { "showLegend": true, "displayMode": "list", "placement": "bottom",
-                        "calcs": [] } })
-            }
+            Look::Lines | Look::Stacked => json!({
+                // Only three rows of the legend are visible, and most series are 0.
+                "legend": {
+                    "showLegend": true,
+                    "displayMode": "table",
+                    "placement": "bottom",
+                    "calcs": ["lastNotNull", "max"],
+                    "sortBy": "Max",
+                    "sortDesc": true,
+                },
+                "tooltip": { "mode": "multi", "sort": "desc" },
+            }),
+            Look::States => json!({
+                "mergeValues": true,
+                "showValue": "auto",
+                "rowHeight": 0.9,
+                "tooltip": { "mode": "single", "sort": "none" },
+                "legend": {
+                    "showLegend": true,
+                    "displayMode": "list",
+                    "placement": "bottom",
+                    "calcs": [],
+                },
+            }),
             Look::Table => json!({ "cellHeight": "sm", "showHeader": true, "frameIndex": 0 }),
         }
     }
 
-    /// Renames the columns, which Grafana calls `Value #A` and so on. A column without a title is
-    /// hidden.
-    fn columns(&self) -> Value {
-        let names: serde_json::Map<String, Value> = self
-            .queries
-            .iter()
-            .enumerate()
-            .filter(|(_, (title, _))| !title.is_empty())
-            .map(|(i, (title, _))| {
-                (
-                    if self.queries.len() == 1 {
-                        "Value".into()
-                    } else {
-                        format!("Value #{}", char::from(b'A' + i as u8))
-                    },
-                    (*title).into(),
-                )
-            })
-            .collect();
-        let mut hidden = json!({ "Time": true });
-        if names.is_empty() {
-            hidden["Value"] = true.into();
+    /// Merges the results of the queries into one table, and orders and renames its columns.
+    fn transformations(&self) -> Value {
+        let mut columns = Vec::new();
+        for column in &self.labels {
+            columns.push((column.label.to_owned(), column.title));
         }
-        json!([
-            { "id": "merge", "options": {} },
-            { "id": "organize", "options": { "excludeByName": hidden, "renameByName": names } },
-        ])
+        for (query, id) in self.queries.iter().zip('A'..) {
+            let field = if self.queries.len() == 1 {
+                "Value".into()
+            } else {
+                format!("Value #{id}")
+            };
+            columns.push((field, query.name));
+        }
+        let mut hidden = json!({ "Time": true });
+        let mut order = Map::new();
+        let mut titles = Map::new();
+        for (index, (field, title)) in columns.into_iter().enumerate() {
+            if title.is_empty() {
+                hidden[field] = true.into();
+            } else {
+                order.insert(field.clone(), index.into());
+                titles.insert(field, title.into());
+            }
+        }
+        let organize =
+            json!({ "excludeByName": hidden, "indexByName": order, "renameByName": titles });
+        json!([{ "id": "merge", "options": {} }, { "id": "organize", "options": organize }])
     }
 }
 
-/// Returns a link to another dashboard with the given value of its variable.
-fn open((variable, uid): (&str, &str), value: &str) -> Value {
-    let url = format!(
-        "/d/{uid}?var-{variable}={value}&${{datasource:queryparam}}&${{cluster:queryparam}}&\
-         ${{job:queryparam}}&${{__url_time_range}}"
-    );
-    json!([{ "title": "Open the dashboard", "url": url }])
+/// Returns an override that sets these options for the fields that a matcher selects.
+fn field_override(matcher: &str, pattern: &str, options: &Value) -> Value {
+    let properties: Vec<Value> = options
+        .as_object()
+        .into_iter()
+        .flatten()
+        .map(|(id, value)| json!({ "id": id, "value": value }))
+        .collect();
+    json!({ "matcher": { "id": matcher, "options": pattern }, "properties": properties })
 }
 
 fn source() -> Value {
     json!({ "type": "prometheus", "uid": "${datasource}" })
-}
-
-/// A dashboard.
-pub struct Dashboard {
-    /// Unique id, which is part of the URL.
-    pub uid: &'static str,
-    /// Title.
-    pub title: &'static str,
-    /// Additional variable, and the series that has it as a label.
-    pub variable: Option<(&'static str, &'static str)>,
-    /// Rows: title and panels.
-    pub rows: Vec<(&'static str, Vec<Panel>)>,
-}
-
-impl Dashboard {
-    /// Returns the dashboard as JSON for Grafana.
-    pub fn json(&self) -> Value {
-        let mut panels = Vec::new();
-        let mut y = 0;
-        let mut id = 0;
-        let mut next = || {
-            id += 1;
-            id
-        };
-        for (title, row) in &self.rows {
-            panels.push(
-                json!({ "id": next(), "type": "row", "title": title, "collapsed": false,
-                "gridPos": { "h": 1, "w": 24, "x": 0, "y": y }, "panels": [] }),
-            );
-            y += 1;
-            let mut x = 0;
-            let mut height = 0;
-            for panel in row {
-                if x + panel.width > 24 {
-                    x = 0;
-                    y += height;
-                    height = 0;
-                }
-                panels.push(panel.json(next(), x, y));
-                x += panel.width;
-                height = height.max(panel.height());
-            }
-            y += height;
-        }
-        json!({
-            "uid": self.uid, "title": self.title, "tags": ["ipam"], "schemaVersion": 39,
-                "version": 1, "editable": false, "graphTooltip": 1,
-            "refresh": "1m", "time": { "from": "now-24h", "to": "now" }, "timezone": "browser",
-            "templating": { "list": self.variables() },
-            "annotations": { "list": [
-                marked("Leader",
-                    "ipam_operator_leader{$sel} - \
-                     (ipam_operator_leader{$sel} offset 2m or 0 * ipam_operator_leader{$sel}) > 0",
-                    "blue"),
-                marked("Mode", "changes((M(ipam_operator_mode{mode=\"enforce\"}))[5m:1m]) > 0",
-                    "orange"),
-            ] },
-            "links": [{ "type": "dashboards", "title": "IPAM", "tags": ["ipam"],
-                "icon": "external link", "tooltip": "",
-                "asDropdown": false, "includeVars": true, "keepTime": true, "targetBlank": false }],
-            "panels": panels,
-        })
-    }
-
-    fn variables(&self) -> Vec<Value> {
-        let query = |name: &str, query: String, all: Option<&str>| {
-            let mut v = json!({
-                "name": name, "type": "query", "datasource": source(), "query": { "query": query,
-                    "refId": name }, "definition": query, "refresh": 2, "sort": 1,
-                "includeAll": all.is_some(), "multi": all.is_some(),
-            });
-            if let Some(all) = all {
-                v["allValue"] = all.into();
-                v["current"] = json!({ "text": ["All"], "value": ["$__all"] });
-            }
-            v
-        };
-        let mut all = vec![
-            json!({ "name": "datasource", "type": "datasource", "query": "prometheus",
-                "label": "Data source" }),
-            query(
-                "cluster",
-                "label_values(ipam_operator_build_info, cluster)".into(),
-                None,
-            ),
-            query(
-                "job",
-                "label_values(ipam_operator_build_info{cluster=\"$cluster\"}, job)".into(),
-                None,
-            ),
-        ];
-        if let Some((name, series)) = self.variable {
-            all.push(query(
-                name,
-                format!("label_values({series}{{{PANEL_SELECTOR}}}, {name})"),
-                Some(".+"),
-            ));
-        }
-        all
-    }
-}
-
-fn marked(name: &str, query: &str, color: &str) -> Value {
-    json!({ "name": name, "datasource": source(), "enable": true, "expr": panel_query(query),
-        "iconColor": color, "titleFormat": name, "step": "60s" })
 }

@@ -24,7 +24,7 @@ runs:
     - uses: actions/cache@v5
       with:
         path: ~/.cache/ipam-tools/programs
-        key: tools-${{ hashFiles('tests/tools/install', 'tests/tools/go.*') }}
+        key: tools-${{ hashFiles('tests/tools/install', 'tests/tools/go.*', 'tests/rigs/panels/package-lock.json') }}
         restore-keys: tools-
     - if: inputs.build != ''
       uses: Swatinem/rust-cache@v2

@@ -1,8 +1,7 @@
 //! Tests the alerts and dashboards of the chart: they are generated from `monitoring/src`,
 //! and checked and run by promtool.
 
-mod incident;
-mod prometheus;
+mod live;
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -153,12 +152,22 @@ fn without_variables(query: &str) -> String {
         .replace("$node", ".+")
 }
 
+/// Returns the rows and panels of a dashboard, including the panels of collapsed rows.
+fn panels(dashboard: &Value) -> Vec<&Value> {
+    let mut all = Vec::new();
+    for panel in dashboard["panels"].as_array().expect("panels") {
+        all.push(panel);
+        all.extend(panel["panels"].as_array().into_iter().flatten());
+    }
+    all
+}
+
 /// Returns all queries of a dashboard: title, and query with its variables replaced.
 fn queries(dashboard: &Value) -> Vec<(String, String)> {
     let plain =
         |q: &Value| without_variables(&q.as_str().expect("text").replace("$__rate_interval", "5m"));
     let mut all = Vec::new();
-    for panel in dashboard["panels"].as_array().expect("panels") {
+    for panel in panels(dashboard) {
         for target in panel["targets"].as_array().into_iter().flatten() {
             all.push((
                 panel["title"].as_str().expect("a title").to_owned(),
@@ -209,7 +218,7 @@ fn known_metrics() -> BTreeSet<String> {
 }
 
 #[test]
-fn queries_use_all_metrics_and_only_existing_ones() {
+fn queries_use_only_existing_metrics_and_omit_none_by_accident() {
     let known = known_metrics();
     let mut used = BTreeSet::new();
     let rules = groups();
@@ -229,19 +238,39 @@ fn queries_use_all_metrics_and_only_existing_ones() {
             used.insert(name);
         }
     }
-    let unused: Vec<_> = known.difference(&used).collect();
-    let without_a_panel = [
+    let unused: BTreeSet<&str> = known.difference(&used).map(String::as_str).collect();
+    let without_a_query = [
         // A series first appears with its value, so a rate misses the first releases of each node.
         "ipam_allocations_gc_reclamations",
+        // The panels use the same figures by pool.
+        "ipam_allocations_borrowed_per_node",
+        "ipam_allocations_per_node",
+        "ipam_blocks_per_node",
         // The condition ConfigAccepted says the same.
         "ipam_operator_config_last_reload_success_timestamp_seconds",
         "ipam_operator_config_last_reload_successful",
-        // These are for reports of bugs.
+        // No runbook needs these, and the status page or the log has the details.
+        "ipam_gc_adoptions_total",
+        "ipam_gc_blocks_freed_total",
+        "ipam_gc_cold_collected_total",
+        "ipam_gc_nodes_cleaned_total",
+        "ipam_gc_oldest_candidate_age_seconds",
+        "ipam_gc_opt_outs",
+        "ipam_gc_repairs_total",
+        "ipam_operator_actions_waiting",
+        "ipam_operator_bad_objects",
+        // These are for bug reports.
+        "ipam_operator_events_dropped_total",
+        "ipam_operator_pass_duration_seconds_bucket",
+        "ipam_operator_passes_total",
         "ipam_operator_queue_capacity",
         "ipam_operator_queue_depth",
         "ipam_operator_tasks",
+        "ipam_operator_tenancy_lines_dropped_total",
+        "ipam_operator_watch_last_event_timestamp_seconds",
+        "ipam_operator_watch_relists_total",
     ];
-    assert_eq!(unused, without_a_panel, "metrics without a query");
+    assert_eq!(unused, without_a_query.into());
 }
 
 /// With `compatibility: 251a9ad`, the values of these labels have underscores instead of hyphens.
@@ -280,7 +309,7 @@ fn dashboards_have_a_valid_layout() {
     assert_eq!(titles.len(), 4);
     for dashboard in dashboards::all() {
         let json = dashboard.json();
-        let panels = json["panels"].as_array().expect("panels");
+        let panels = panels(&json);
         let ids: BTreeSet<_> = panels.iter().map(|p| p["id"].as_u64()).collect();
         assert_eq!(ids.len(), panels.len(), "ids of panels are unique");
         let mut taken = BTreeSet::new();
@@ -311,6 +340,69 @@ fn dashboards_have_a_valid_layout() {
     }
 }
 
+/// The widths are estimates in pixels, for a screen that is 1,440 pixels wide.
+#[test]
+fn titles_and_columns_fit_a_small_screen() {
+    const GRID_UNIT: usize = 58;
+    const CHARACTER: usize = 7;
+    const TITLE_MARGINS: usize = 68;
+    const MIN_COLUMN: usize = 150;
+    const CELL_MARGINS: usize = 12;
+    let mut cut = Vec::new();
+    for dashboard in dashboards::all() {
+        for panel in panels(&dashboard.json()) {
+            let width = panel["gridPos"]["w"].as_u64().expect("a width") as usize * GRID_UNIT;
+            let title = panel["title"].as_str().expect("a title");
+            if title.len() * CHARACTER + TITLE_MARGINS > width {
+                cut.push(title.to_owned());
+            }
+            let Some(columns) = panel["transformations"][1]["options"]["renameByName"].as_object()
+            else {
+                continue;
+            };
+            let column_width = width / columns.len().max(1);
+            for header in columns.values().filter_map(Value::as_str) {
+                if column_width < MIN_COLUMN.max(header.len() * CHARACTER + CELL_MARGINS) {
+                    cut.push(format!("{title}: {header}"));
+                }
+            }
+        }
+    }
+    assert_eq!(cut, [""; 0]);
+}
+
+/// On a new cluster, the first pods would otherwise predict a full pool.
+#[test]
+#[ignore = "needs tests/tools"]
+fn forecasts_need_an_hour_of_history() {
+    let series = [
+        "ipam_ippool_size{ippool=\"p\"} 4096x90",
+        "ipam_ippool_reserved{ippool=\"p\"} 0x90",
+        "ipam_ippool_available{ippool=\"p\"} 4000-10x90",
+    ];
+    let mut checks = Vec::new();
+    for dashboard in dashboards::all() {
+        for (_, query) in queries(&dashboard.json()) {
+            if !query.contains("deriv(") && !query.contains("predict_linear(") {
+                continue;
+            }
+            for (time, forecasts) in [("55m", 0), ("65m", 1)] {
+                checks.push(json!({
+                    "expr": format!("count({query}) or vector(0)"),
+                    "eval_time": time,
+                    "exp_samples": [{ "labels": "{}", "value": forecasts }],
+                }));
+            }
+        }
+    }
+    assert!(!checks.is_empty());
+    test_rules(&[json!({
+        "interval": "1m",
+        "input_series": series.map(promtool::scraped),
+        "promql_expr_test": checks,
+    })]);
+}
+
 /// Conventions that Grafana's dashboard-linter asks for; `.lint` in the chart names the exclusions.
 #[test]
 fn dashboards_follow_the_conventions_of_grafana() {
@@ -323,7 +415,7 @@ fn dashboards_follow_the_conventions_of_grafana() {
             let reloads = variable["type"] != "query" || variable["refresh"] == 2;
             assert!(reloads, "{variable}");
         }
-        for panel in list(&json["panels"]).iter().filter(|p| p["type"] != "row") {
+        for panel in panels(&json).iter().filter(|p| p["type"] != "row") {
             let title = &panel["title"];
             assert_eq!(panel["datasource"]["uid"], "${datasource}", "{title}");
             assert_ne!(panel["fieldConfig"]["defaults"]["unit"], "", "{title}");
@@ -333,7 +425,8 @@ fn dashboards_follow_the_conventions_of_grafana() {
                 let count = |part: &str| query.matches(part).count();
                 assert_eq!(count("{job=~\"$job\""), series(query).len(), "{query}");
                 assert_eq!(count("rate("), count("[$__rate_interval]"), "{query}");
-                assert!(count("_total{") <= count("rate("), "{query}");
+                let of_counters = count("rate(") + count("increase(");
+                assert!(count("_total{") <= of_counters, "{query}");
             }
         }
     }
@@ -346,14 +439,11 @@ fn promtool_series(page: &str) -> Vec<Value> {
         .lines()
         .filter_map(|l| l.strip_prefix("# TYPE ")?.strip_suffix(" counter"))
         .collect();
-    // The example has no borrowed addresses, and this metric has series only for nodes that borrow.
-    assert!(!page.contains("ipam_allocations_borrowed_per_node{"));
-    // Nor is a node low on room.
+    // No node of the example is low on room.
     assert!(!page.contains("ipam_node_room{"));
     let mut all = vec![
         promtool::scraped("up 1x400"),
         promtool::scraped("ipam_node_room{node=\"node-a\",ip_version=\"4\"} 1x400"),
-        promtool::scraped("ipam_allocations_borrowed_per_node{node=\"node-a\"} 1x400"),
     ];
     for line in page
         .lines()
@@ -503,7 +593,10 @@ fn thresholds(query: &str) -> Vec<String> {
 
 #[test]
 fn runbooks_state_the_thresholds_of_their_alerts() {
-    assert_eq!(thresholds("(a > 0.9) and b >= 64 and c > 0"), ["90 %", "64"]);
+    assert_eq!(
+        thresholds("(a > 0.9) and b >= 64 and c > 0"),
+        ["90 %", "64"]
+    );
     let text = std::fs::read_to_string(repo("docs/runbooks.md")).expect("found");
     let mut missing = Vec::new();
     for alert in ALERTS {

@@ -1,297 +1,120 @@
 //! The dashboard of the operator itself.
 
-use crate::panels::Look::{Lines, Stat, States, Table};
-use crate::panels::{Dashboard, Panel};
+use crate::panels::Look::{Lines, Stat, States};
+use crate::panels::{Dashboard, Format, Panel, Row};
 
-/// Returns the dashboard.
+/// The conditions that are false in normal operation, except `OtherCollectorActive`.
+const NORMALLY_FALSE: &str = "Paused|BrakeEngaged|BrakeAllowed|MassDeparture|EmptyKind|\
+                              ReclaimingDisabled|ConfigNeedsRestart";
+
 pub fn dashboard() -> Dashboard {
-    let roles = vec![
-        Panel::new(
-            "Leader",
-            States,
-            "locale",
-            12,
-            &[("{{pod}}", "ipam_operator_leader{$sel}")],
-        ),
-        Panel::new(
-            "Mode",
-            States,
-            "locale",
-            12,
-            &[("{{mode}}", "M(ipam_operator_mode)")],
-        ),
-        Panel::new(
-            "Conditions that should be yes",
-            States,
-            "locale",
-            12,
-            &[(
-                "{{condition}}",
-                "m(ipam_operator_condition{condition!~\"Paused|BrakeEngaged|BrakeAllowed|MassDeparture|OtherCollectorActive|EmptyKind|ReclaimingDisabled|ConfigNeedsRestart\"})",
-            )],
-        ),
-        Panel::new(
-            "Conditions that should be no",
-            States,
-            "locale",
-            12,
-            &[(
-                "{{condition}}",
-                // In audit mode, Calico's controller is expected.
-                "M(ipam_operator_condition{condition=~\"Paused|BrakeEngaged|BrakeAllowed|MassDeparture|EmptyKind|ReclaimingDisabled|ConfigNeedsRestart\"}) \
-                 or (M(ipam_operator_condition{condition=\"OtherCollectorActive\"}) \
-                 and on () M(ipam_operator_mode{mode=\"enforce\"}) == 1)",
-            )],
-        ),
-    ];
-    let passes = vec![
-        Panel::new(
-            "Time since the last pass without failures",
-            Stat,
-            "s",
-            6,
-            &[(
-                "",
-                "time() - M(ipam_operator_last_successful_pass_timestamp_seconds)",
-            )],
-        )
-        .thresholds(900.0, 1800.0),
-        Panel::new(
-            "Time since the last audit",
-            Stat,
-            "s",
-            6,
-            &[("", "time() - M(ipam_findings_last_audit_timestamp_seconds)")],
-        )
-        .thresholds(7200.0, 14400.0),
-        Panel::new(
-            "Leak grace period",
-            Stat,
-            "s",
-            6,
-            &[("", "M(ipam_gc_grace_period_seconds)")],
-        ),
-        Panel::new(
-            "Objects excluded from releases",
-            Stat,
-            "locale",
-            6,
-            &[("{{object}}", "M(ipam_gc_opt_outs)")],
-        ),
-        Panel::new(
-            "Passes per hour by result",
-            Lines,
-            "locale",
-            12,
-            &[("{{result}}", "3600 * C(ipam_operator_passes_total)")],
-        ),
-        Panel::new(
-            "Duration of passes",
-            Lines,
-            "s",
-            12,
-            &[
-                (
-                    "{{phase}} median",
-                    "histogram_quantile(0.5, C(ipam_operator_pass_duration_seconds_bucket))",
-                ),
-                (
-                    "{{phase}} 99th percentile",
-                    "histogram_quantile(0.99, C(ipam_operator_pass_duration_seconds_bucket))",
-                ),
-            ],
-        ),
-        Panel::new(
-            "Nodes cleaned up, objects repaired and addresses adopted, per hour",
-            Lines,
-            "locale",
-            12,
-            &[
-                ("nodes cleaned up", "3600 * C(ipam_gc_nodes_cleaned_total)"),
-                ("repaired: {{kind}}", "3600 * C(ipam_gc_repairs_total)"),
-                ("adopted addresses", "3600 * C(ipam_gc_adoptions_total)"),
-            ],
-        ),
-        Panel::new(
-            "Waiting actions",
-            Lines,
-            "locale",
-            12,
-            &[("{{action}}", "M(ipam_operator_actions_waiting)")],
-        ),
-        Panel::new(
-            "Share of addresses that the circuit breaker counts",
-            Lines,
-            "percentunit",
-            24,
-            &[("due or recently released", "M(ipam_operator_brake_share)")],
-        ),
-    ];
-    let watches = vec![
-        Panel::new(
-            "Caches synced",
-            States,
-            "locale",
-            12,
-            &[("{{kind}}", "m(ipam_operator_watch_synced)")],
-        ),
-        Panel::new(
-            "Time since the last watch event",
-            Lines,
-            "s",
-            12,
-            &[(
-                "{{kind}}",
-                "time() - M(ipam_operator_watch_last_event_timestamp_seconds)",
-            )],
-        ),
-        Panel::new(
-            "Relists per hour",
-            Lines,
-            "locale",
-            12,
-            &[(
-                "{{kind}} {{reason}}",
-                "3600 * C(ipam_operator_watch_relists_total)",
-            )],
-        ),
-        Panel::new(
-            "Objects that cannot be decoded",
-            Lines,
-            "locale",
-            12,
-            &[("{{kind}}", "M(ipam_operator_bad_objects)")],
-        )
-        .thresholds(1.0, 1.0),
-    ];
-    let api = vec![
-        Panel::new(
-            "API requests",
-            Lines,
-            "reqps",
-            12,
-            &[(
-                "{{verb}} {{resource}} {{code}}",
-                "C(ipam_operator_api_requests_total)",
-            )],
-        ),
-        Panel::new(
-            "Latency of API requests (99th percentile)",
-            Lines,
-            "s",
-            12,
-            &[(
-                "{{verb}}",
-                "histogram_quantile(0.99, \
-                            C(ipam_operator_api_request_duration_seconds_bucket))",
-            )],
-        ),
-        Panel::new(
-            "Write conflicts per hour (status 409)",
-            Lines,
-            "locale",
-            12,
-            &[(
-                "{{resource}}",
-                "3600 * sum without (verb, code) \
-                                (C(ipam_operator_api_requests_total{code=\"409\"})) or on () \
-                                vector(0)",
-            )],
-        ),
-        Panel::new(
-            "Failed actions per hour by class",
-            Lines,
-            "locale",
-            12,
-            &[(
-                "{{class}}",
-                "3600 * sum without (action) (C(ipam_gc_failures_total))",
-            )],
-        ),
-        Panel::new(
-            "Kubernetes events and lines of tenancies dropped per hour",
-            Lines,
-            "locale",
-            12,
-            &[
-                ("events", "3600 * C(ipam_operator_events_dropped_total)"),
-                (
-                    "lines",
-                    "3600 * C(ipam_operator_tenancy_lines_dropped_total)",
-                ),
-            ],
-        ),
-        Panel::new(
-            "Time without a response from remote dependencies, relative to the deadline",
-            Lines,
-            "percentunit",
-            12,
-            &[(
-                "{{dependency}} {{pod}}",
-                "ipam_operator_dependency_silence_seconds{$sel} / \
-                 ipam_operator_dependency_deadline_seconds{$sel}",
-            )],
-        )
-        .thresholds(0.5, 1.0),
-    ];
-    let process = vec![
-        Panel::new(
-            "Versions",
-            Table,
-            "locale",
-            24,
-            &[(
-                "Replicas",
-                "count by (version, revision) (ipam_operator_build_info{$sel})",
-            )],
-        ),
-        Panel::new(
-            "Memory",
-            Lines,
-            "bytes",
-            6,
-            &[("{{pod}}", "process_resident_memory_bytes{$sel}")],
-        )
-        .about("Resident memory of each replica."),
-        Panel::new(
-            "CPU",
-            Lines,
-            "locale",
-            6,
-            &[(
-                "{{pod}}",
-                "rate(process_cpu_seconds_total{$sel}[$__rate_interval])",
-            )],
-        )
-        .about("CPU cores that each replica uses."),
-        Panel::new(
-            "Restarts within an hour",
-            Lines,
-            "locale",
-            6,
-            &[("{{pod}}", "changes(process_start_time_seconds{$sel}[1h])")],
-        )
-        .about("Number of starts of each replica.")
-        .thresholds(1.0, 3.0),
-        Panel::new(
-            "Clock of the API server minus local clock",
-            Lines,
-            "s",
-            6,
-            &[("{{pod}}", "ipam_operator_clock_skew_seconds{$sel}")],
-        ),
-    ];
-    let rows = vec![
-        ("Roles", roles),
-        ("Passes", passes),
-        ("Watches", watches),
-        ("API", api),
-        ("Process", process),
-    ];
     Dashboard {
         uid: "ipam-operator",
         title: "IPAM / operator",
         variable: None,
-        rows,
+        rows: vec![
+            Row::open("Health", health()),
+            Row::open("Releases", releases()),
+            Row::collapsed("API server", api_server()),
+            Row::collapsed("Process", process()),
+        ],
     }
+}
+
+fn health() -> Vec<Panel> {
+    let age = |title, format, gauge: &str| {
+        Panel::new(title, Stat, 8, format).query("", &format!("time() - M({gauge})"))
+    };
+    let normally_true = format!(
+        "m(ipam_operator_condition{{condition!~\"{NORMALLY_FALSE}|OtherCollectorActive\"}})"
+    );
+    // In audit mode, calico-kube-controllers is expected to release leaks.
+    let normally_false = format!(
+        "M(ipam_operator_condition{{condition=~\"{NORMALLY_FALSE}\"}}) \
+         or (M(ipam_operator_condition{{condition=\"OtherCollectorActive\"}}) \
+         and on () M(ipam_operator_mode{{mode=\"enforce\"}}) == 1)"
+    );
+    let wants_true = Format::states(&[("false", "red"), ("true", "green")]);
+    let wants_false = Format::states(&[("false", "green"), ("true", "yellow")]);
+    let roles = Format::states(&[("standby", "#6b7280"), ("leader", "blue")]);
+    vec![
+        age(
+            "Time since the last successful reconciliation",
+            Format::seconds().thresholds(900.0, 1800.0),
+            "ipam_operator_last_successful_pass_timestamp_seconds",
+        )
+        .about("A reconciliation is successful if none of its releases or repairs fails."),
+        age(
+            "Time since the last consistency check",
+            Format::seconds().thresholds(7200.0, 14400.0),
+            "ipam_findings_last_audit_timestamp_seconds",
+        )
+        .about(
+            "The operator compares blocks, handles and affinities once in every \
+             `gc.auditInterval`, unless `gc.indexRepair` is off. The colours assume the default \
+             of one hour.",
+        ),
+        Panel::new("Leak grace period", Stat, 8, Format::seconds())
+            .query("", "M(ipam_gc_grace_period_seconds)"),
+        Panel::new("Conditions that should be true", States, 12, wants_true)
+            .query("{{condition}}", &normally_true)
+            .height(10)
+            .about("`ipamctl status` explains each condition that is false."),
+        Panel::new("Conditions that should be false", States, 12, wants_false)
+            .query("{{condition}}", &normally_false)
+            .height(10)
+            .about("`ipamctl status` explains each condition that is true."),
+        Panel::new("Leader", States, 24, roles)
+            .query("{{pod}}", "ipam_operator_leader{$sel}")
+            .height(5),
+    ]
+}
+
+fn releases() -> Vec<Panel> {
+    let failures = "sum without (action) (H(ipam_gc_failures_total))";
+    let counted = "Addresses that the circuit breaker counts";
+    vec![
+        Panel::new("Failed actions in the past hour", Lines, 8, Format::count())
+            .query("{{class}}", failures),
+        Panel::new(
+            "Cancelled releases in the past hour",
+            Lines,
+            8,
+            Format::count(),
+        )
+        .query("{{reason}}", "H(ipam_gc_refusals_total)"),
+        Panel::new(counted, Lines, 8, Format::percent())
+            .query("due or recently released", "M(ipam_operator_brake_share)"),
+    ]
+}
+
+fn api_server() -> Vec<Panel> {
+    let latency = "histogram_quantile(0.99, C(ipam_operator_api_request_duration_seconds_bucket))";
+    vec![
+        Panel::new("Requests", Lines, 12, Format::unit("reqps").decimals(2)).query(
+            "{{verb}} {{resource}} {{code}}",
+            "C(ipam_operator_api_requests_total)",
+        ),
+        Panel::new("Latency (99th percentile)", Lines, 12, Format::seconds())
+            .query("{{verb}}", latency),
+    ]
+}
+
+fn process() -> Vec<Panel> {
+    let replicas = "count by (version, revision) (ipam_operator_build_info{$sel})";
+    // The counter has whole seconds, so a shorter window shows only spikes.
+    let cores = "increase(process_cpu_seconds_total{$sel}[15m]) / 900";
+    vec![
+        Panel::new("Memory", Lines, 8, Format::unit("bytes"))
+            .query("{{pod}}", "process_resident_memory_bytes{$sel}")
+            .about("Resident memory of each replica."),
+        Panel::new("CPU cores", Lines, 8, Format::unit("none").decimals(3))
+            .query("{{pod}}", cores)
+            .about("CPU cores that each replica uses, averaged over 15 minutes."),
+        Panel::table("Versions", 8)
+            .label("Version", "version")
+            .label("Commit", "revision")
+            .value("Replicas", Format::count(), replicas)
+            .about("Number of replicas that run each version of the operator."),
+    ]
 }

@@ -1,6 +1,6 @@
 //! A real Prometheus on loopback, configured from the chart's ServiceMonitor and PrometheusRule.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use ipam_tests::control_plane::{Process, free_ports, helm};
@@ -17,7 +17,7 @@ pub struct Prometheus {
     address: String,
 }
 
-pub fn items(list: &Value) -> &[Value] {
+fn items(list: &Value) -> &[Value] {
     list.as_array().expect("a list")
 }
 
@@ -81,6 +81,10 @@ impl Prometheus {
         }
     }
 
+    pub fn url(&self) -> String {
+        format!("http://{}", self.address)
+    }
+
     /// Sets the targets: the name and address of each pod. They get the labels that the Prometheus
     /// operator gives, and the labels `node` and `team` of a user.
     pub fn scrape(&self, pods: &[(&str, &str)]) {
@@ -89,8 +93,21 @@ impl Prometheus {
                 "endpoint": "metrics", "container": "ipam-operator", "pod": pod,
                 "node": format!("node-of-{pod}"), "team": "network"}})
         });
+        self.set_targets(&targets.collect());
+    }
+
+    /// Sets the targets: the name of each cluster, and the address of its only replica.
+    pub fn scrape_clusters(&self, clusters: &[(&str, &str)]) {
+        let targets = clusters.iter().map(|(cluster, address)| {
+            let labels = json!({ "cluster": cluster, "namespace": "ops", "pod": "pod-0" });
+            json!({ "targets": [address], "labels": labels })
+        });
+        self.set_targets(&targets.collect());
+    }
+
+    fn set_targets(&self, targets: &Value) {
         let file = self.folder.path().join("targets.json");
-        std::fs::write(file, Value::from_iter(targets).to_string()).expect("written");
+        std::fs::write(file, targets.to_string()).expect("written");
     }
 
     fn ask(&self, path: &str) -> Value {
@@ -99,10 +116,23 @@ impl Prometheus {
         serde_json::from_str::<Value>(&body).expect("JSON")["data"].take()
     }
 
-    /// Returns the values of a query, which must run without an error.
+    /// Runs a query, which must succeed.
+    fn query(&self, query: &str) -> Value {
+        let query: String = form_urlencoded::byte_serialize(query.as_bytes()).collect();
+        self.ask(&format!("query?query={query}"))
+    }
+
+    /// Returns the values of a label in the result of a query.
+    pub fn label_values(&self, query: &str, label: &str) -> BTreeSet<String> {
+        items(&self.query(query)["result"])
+            .iter()
+            .map(|sample| sample["metric"][label].as_str().expect("a label").into())
+            .collect()
+    }
+
+    /// Returns the values of a query.
     pub fn values(&self, query: &str) -> Vec<f64> {
-        let query = String::from_iter(form_urlencoded::byte_serialize(query.as_bytes()));
-        let answer = self.ask(&format!("query?query={query}"));
+        let answer = self.query(query);
         let value = |sample: &Value| sample["value"][1].as_str()?.parse().ok();
         let samples = items(&answer["result"]).iter();
         samples
