@@ -286,6 +286,17 @@ pub struct QualifiedPools {
 }
 
 impl QualifiedPools {
+    /// Returns the pools of a node outside of a request, for [`Self::gives_up`]. Every enabled pool
+    /// that may select the node counts as selected, because a later request may use it.
+    pub(crate) fn for_node(enabled: &Arc<[Enabled]>, node: &Labels) -> Self {
+        let selected = enabled.iter().filter(|pool| !deselects(pool, node));
+        Self {
+            selected: selected.cloned().collect(),
+            enabled: enabled.clone(),
+            ..Self::default()
+        }
+    }
+
     /// Returns whether the request may use a block, that is, whether a qualified pool contains its
     /// base address.
     pub fn may_use(&self, block: BlockCidr) -> bool {

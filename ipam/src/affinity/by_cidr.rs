@@ -2,6 +2,7 @@
 //! released.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use futures::try_join;
 use ipnet::IpNet;
@@ -14,7 +15,8 @@ use crate::ids::{BlockCidr, Owner, check_host};
 use crate::model::{Affinity, AffinityKind, AffinitySelection, BlockKind, NodeKind, PoolKind};
 use crate::modify::RETRIES;
 use crate::order::BlockOrder;
-use crate::pools::{Family, deselects, enabled, pool_for, without_uncertain};
+use crate::pools::{Enabled, Family, QualifiedPools, enabled, pool_for, without_uncertain};
+use crate::selector::Labels;
 use crate::store::Datastore;
 use crate::store::{Freshness, Listing, Row, StoreError, Table, UndecodableObject};
 use crate::{Error, ErrorClass, Ipam};
@@ -299,22 +301,27 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         if !self.gives_up_blocks {
             return failed;
         }
-        let enabled = [Family::V4, Family::V6]
-            .map(|family| enabled(pools, family))
-            .concat();
+        let enabled: Arc<[Enabled]> = [Family::V4, Family::V6]
+            .into_iter()
+            .flat_map(|family| enabled(pools, family))
+            .collect();
         for (block, owner) in changed {
-            let pool = pool_for(block.net().network(), &enabled);
-            // Most pools select all nodes; this avoids reading the node.
-            let pool = pool.filter(|pool| pool.pool.node_selector != "all()");
-            let (Some(Owner::Host(host)), Some(pool)) = (owner, pool) else {
+            let Some(Owner::Host(host)) = owner else {
                 continue;
             };
+            // Most pools select all nodes; this avoids reading the node.
+            let pool = pool_for(block.net().network(), &enabled);
+            if pool.is_none_or(|pool| pool.pool.node_selector == "all()") {
+                continue;
+            }
+            let gives_up =
+                |node: &Labels| QualifiedPools::for_node(&enabled, node).gives_up(block, node);
             if !nodes.contains_key(&host) {
                 let node = Table::<NodeKind>::get(&self.store, &host).await;
                 nodes.insert(host.clone(), node);
             }
             let done = match &nodes[&host] {
-                Ok(Some(node)) if deselects(pool, &node.value.labels) => {
+                Ok(Some(node)) if gives_up(&node.value.labels) => {
                     let conditions = ReleaseConditions {
                         must_be_empty: true,
                         ..ReleaseConditions::default()

@@ -290,3 +290,24 @@ fn a_release_reports_an_empty_block_that_it_could_not_release() {
         assert_eq!(lab.blocks().len(), 1);
     }
 }
+
+/// The first pool never selects the node, and the second pool overlaps it.
+#[test]
+fn a_node_keeps_an_empty_block_while_an_overlapping_pool_selects_the_node() {
+    for (selector, is_kept) in [("all()", true), ("has(zone)", true), ("has(y)", false)] {
+        for by_handle in [false, true] {
+            let lab = Lab::new(&["10.0.0.0/29@30", "10.0.0.0/30@30"], &["a:zone=1"]);
+            let request = want("a", 1).pools(ipam::pools::Family::V4, &[net("10.0.0.0/30")]);
+            let ips = lab.ips(&request.handle("h"));
+            lab.change_pool("10.0.0.0/29", |pool| pool.node_selector = "has(x)".into());
+            lab.change_pool("10.0.0.0/30", |pool| pool.node_selector = selector.into());
+            if by_handle {
+                block_on(lab.ipam.release_by_handle(&HandleId::new("h"))).expect("released");
+            } else {
+                lab.release(ips[0]);
+            }
+            let block = lab.block("10.0.0.0/30");
+            assert_eq!(block.is_some(), is_kept, "{selector}, {by_handle}");
+        }
+    }
+}
