@@ -6,8 +6,8 @@
 //! # Pages or one response
 //!
 //! Every list begins with a page, which is all that most kinds have. Further pages often come from
-//! etcd, at several times the CPU time of the server's watch cache. So if at least 1 000 items
-//! remain, the page may be dropped, and the list read as one response:
+//! etcd, at several times the CPU time of the server's watch cache. So if at least 1 000 items or
+//! more than 1 MB remain, the page may be dropped, and the list read as one response:
 //!
 //! | Kubernetes | the list is read | reason |
 //! |---|---|---|
@@ -51,6 +51,9 @@ const LOG_TARGET: &str = "ipam_datastore::live::list";
 
 /// Number of items after the first page from which one response is cheaper than pages.
 const MANY: u64 = 1000;
+/// Size in bytes of the items after the first page above which one response is cheaper than pages.
+/// A few hundred blocks are as large as thousands of handles.
+const MAX_PAGED_SIZE: u64 = 1_000_000;
 /// First version of Kubernetes that serves a consistent list from its cache.
 const CACHES_LISTS: (u32, u32) = (1, 31);
 /// First version that encodes a list item by item. Older ones build the response in memory.
@@ -251,7 +254,7 @@ impl ListReader {
             STREAMS_LISTS
         };
         let remaining_pages = remaining / page.items.len().max(1) as u64;
-        let is_long = remaining >= MANY
+        let is_long = (remaining >= MANY || size > MAX_PAGED_SIZE)
             && !self.connection.is_paged(self.kind)
             && !is_link_slow(self.page_transfer, remaining_pages);
         if is_long && version(self.connection.clone()).await >= Some(needed) {

@@ -93,6 +93,21 @@ async fn size_of_a_list_is_estimated_from_the_size_of_an_item() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn few_items_are_one_response_if_they_exceed_a_megabyte() {
+    let first_of_10_kb = |remaining| {
+        let (code, body) = first(remaining);
+        (code, format!("{body:10000}"))
+    };
+    let (_, requests) = listed(&[first_of_10_kb(100), last("b")]).await;
+    assert_eq!(requests, [FIRST, SECOND]);
+    for (minor, rest, request) in [("31", "ab", WHOLE), ("30", "b", SECOND)] {
+        let (names, requests) = listed(&[first_of_10_kb(101), version(minor), last(rest)]).await;
+        assert_eq!(requests, [FIRST, VERSION, request]);
+        assert_eq!(names, "ab");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn time_of_a_page_is_measured_to_judge_the_link() {
     let mut server = Server::new();
     let mut reader = reader(&server);
