@@ -8,6 +8,7 @@ use ipam::{Clock as _, SystemClock};
 use ipam_accounting::plural::quantity;
 use ipam_dump::files::write_file;
 use ipam_inspect::collect::CollectedCluster;
+use ipam_objects::label_filter::LabelFilter;
 use ipam_objects::pseudonyms::Pseudonyms;
 use serde_json::Value;
 
@@ -31,8 +32,8 @@ pub struct CollectArgs {
     pub file: PathBuf,
 
     /// Replace the names of nodes, namespaces, pods, workloads, Services and virtual machines by
-    /// pseudonyms. Each name has the same pseudonym everywhere in the file. Addresses, labels and names of pools are
-    /// kept.
+    /// pseudonyms. Each name has the same pseudonym everywhere in the file. Labels are removed,
+    /// unless a pool selector or ipamctl reads them. Addresses and names of pools are kept.
     /// Selectors that compare only a part of a name do not match any more.
     #[arg(long)]
     pub pseudonymize: bool,
@@ -93,7 +94,11 @@ fn write(
     let failed = |e| Error::File(String::new(), e);
     out.write_all(b"{\"apiVersion\":\"v1\",\"kind\":\"List\",\"items\":[")
         .map_err(failed)?;
-    let each = &mut |object: Value| {
+    let mut labels = names.map(|_| LabelFilter::default());
+    let each = &mut |mut object: Value| {
+        if let Some(labels) = &mut labels {
+            labels.apply(&mut object);
+        }
         if done.is_ok() {
             let comma = if written == 0 { "\n" } else { ",\n" };
             done = write!(out, "{comma}{object}");
@@ -105,5 +110,23 @@ fn write(
     done.and_then(|()| writeln!(out, "\n],\"metadata\":{metadata}}}"))
         .and_then(|()| out.flush())
         .map_err(failed)?;
+    drop(progress);
+    if let Some(labels) = &labels {
+        note_remaining_labels(labels);
+    }
     Ok(written)
+}
+
+/// Lists the labels whose values the user should review before sharing the dump.
+fn note_remaining_labels(labels: &LabelFilter) {
+    let keys: Vec<&str> = labels.remaining().iter().map(String::as_str).collect();
+    if keys.is_empty() {
+        note("note: the dump has no labels of nodes or namespaces");
+    } else {
+        note(format_args!(
+            "note: the dump keeps the labels of nodes and namespaces that a pool selector or \
+             ipamctl reads. Review their values before you share the dump: {}",
+            keys.join(", ")
+        ));
+    }
 }

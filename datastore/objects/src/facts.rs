@@ -25,6 +25,7 @@ use crate::opt_out::{OptOut, StrayKey};
 use crate::requests::{FLOATING, NO_IPAM};
 use crate::workloads::{TEMPLATE_HASH, Workload};
 
+pub(crate) use host::is_read_node_label;
 pub use network::PodNetwork;
 pub(crate) use network::sandbox_wait;
 pub use pruned::pruned;

@@ -22,6 +22,7 @@
 //! | [`update`] | changes that watches and dumps report to a cache |
 //! | [`bad`] | quarantine of objects that cannot be decoded |
 //! | [`pseudonyms`] | replacement of names in dumps |
+//! | [`label_filter`] | removal of the labels that nothing reads from dumps |
 //! | [`text`] | parsers of what users type, and safe output of text from a cluster |
 //! | [`program`] | the version and revision of the running program |
 
@@ -30,6 +31,7 @@ pub mod capabilities;
 mod compat;
 pub mod facts;
 pub mod group;
+pub mod label_filter;
 pub mod migration;
 pub mod names;
 pub mod networks;

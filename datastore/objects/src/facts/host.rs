@@ -3,7 +3,7 @@
 use ipam_accounting::facts::{HostFacts, UnixSeconds};
 use serde_json::Value;
 
-use super::{CoreObject, address};
+use super::{CoreObject, MIGRATION, address};
 
 /// Annotations with the addresses that Calico has detected on a node.
 pub(super) const OWN_ADDRESSES: [&str; 2] = [
@@ -24,6 +24,8 @@ pub(super) const SHUT_DOWN: [&str; 2] = [
     "node.kubernetes.io/out-of-service",
     "node.cloudprovider.kubernetes.io/shutdown",
 ];
+/// Label that has the operating system of a node.
+const OS: &str = "kubernetes.io/os";
 /// Labels by which providers mark their virtual nodes.
 const VIRTUAL: [(&str, &str); 3] = [
     ("type", "virtual-kubelet"),
@@ -31,15 +33,18 @@ const VIRTUAL: [(&str, &str); 3] = [
     ("liqo.io/type", "virtual-node"),
 ];
 
+/// Returns whether the facts of a node depend on a label, regardless of any selector.
+pub(crate) fn is_read_node_label(key: &str, value: &str) -> bool {
+    key == OS || key == MIGRATION || VIRTUAL.contains(&(key, value))
+}
+
 impl CoreObject {
     /// Extracts the facts of a node that no verdict depends on. What cannot be parsed is left out.
     pub(super) fn host(&self) -> HostFacts {
         let mut host = HostFacts::default();
         let labels = self.node_labels();
         let has = |(key, value): (&str, &str)| labels.get(key).is_some_and(|v| v == value);
-        host.windows = labels
-            .get("kubernetes.io/os")
-            .is_some_and(|os| os == "windows");
+        host.windows = has((OS, "windows"));
         host.is_virtual = VIRTUAL.into_iter().any(has);
         host.set_labels(&labels);
         host.wireguard = WIREGUARD.map(|key| self.annotation(key).is_some_and(|v| !v.is_empty()));
