@@ -18,17 +18,23 @@ pub enum DepartedState {
     Unknown,
     /// The node, or one of its addresses or blocks, is excluded from releases.
     OptedOut,
+    /// The operator would clean up the node, but is in audit mode.
+    Audit,
+    /// The operator would clean up the node, but is paused.
+    Paused,
 }
 
 impl DepartedState {
     /// All states.
-    pub const ALL: [Self; 6] = [
+    pub const ALL: [Self; 8] = [
         Self::Due,
         Self::Grace,
         Self::Cooling,
         Self::InUse,
         Self::Unknown,
         Self::OptedOut,
+        Self::Audit,
+        Self::Paused,
     ];
 
     /// Returns the name of the state. Addresses in the same state have the same name.
@@ -40,6 +46,8 @@ impl DepartedState {
             Self::InUse => VerdictKind::InUse.as_str(),
             Self::Unknown => VerdictKind::Unknown.as_str(),
             Self::OptedOut => LeakState::OptedOut.as_str(),
+            Self::Audit => LeakState::Audit.as_str(),
+            Self::Paused => LeakState::Paused.as_str(),
         }
     }
 }

@@ -283,9 +283,15 @@ impl<'a> Gauges<'a> {
         let ends = departures.wait_ends(cache.node_text(node), self.policy.limits.grace);
         let is_waiting = ends.is_some_and(|end| self.now.steady < end);
         let may_be_hidden = !matches!(state, DepartedState::OptedOut | DepartedState::Grace);
+        // Addresses whose cooldown has ended also stay until the operator writes their block.
+        let needs_write = matches!(state, DepartedState::Due | DepartedState::Cooling);
         // A node that is only another name of an existing one is kept by the addresses in use.
         if is_waiting && may_be_hidden && cache.aliased_node(node).is_none() {
             DepartedState::Grace
+        } else if needs_write && self.policy.mode == Mode::Audit {
+            DepartedState::Audit
+        } else if needs_write && self.policy.paused {
+            DepartedState::Paused
         } else {
             state
         }

@@ -147,7 +147,10 @@ impl TransitionTracker {
                 DepartedState::Unknown => "an address may be in use",
                 DepartedState::OptedOut => "an address or block is excluded from releases",
                 DepartedState::Cooling => "released addresses are in their cooldown",
-                DepartedState::Due | DepartedState::Grace => continue,
+                DepartedState::Due
+                | DepartedState::Grace
+                | DepartedState::Audit
+                | DepartedState::Paused => continue,
             };
             now.insert(cache.node_text(node).to_owned(), why);
         }
