@@ -18,6 +18,10 @@ use crate::datastore_lock::information;
 use crate::output::{CommandResult, Item, OutputArgs, Screen, TextTable, folded, text as column};
 use crate::snapshot::ClusterClient;
 
+/// The component that lists the controllers that the version of Calico offers. The table omits it,
+/// because readers take it for the controllers that are enabled.
+const CONTROLLERS: &str = "IPAM controllers";
+
 /// Arguments of `version`.
 #[derive(Debug, Args)]
 pub struct VersionArgs {
@@ -38,7 +42,8 @@ pub struct VersionArgs {
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub(crate) struct Version {
     /// `ipamctl`, `ipam-operator`, `Calico`, `API server`, `API group`, `cluster type`, `IPAM
-    /// controllers`, or a feature that only some versions of Calico have.
+    /// controllers`, or a feature that only some versions of Calico have. `IPAM controllers` lists
+    /// the controllers that this version of Calico offers, whether they are enabled or not.
     pub component: &'static str,
     /// Version, whether Calico has the feature, or the reason why that is unknown.
     pub version: String,
@@ -67,7 +72,7 @@ impl Item for Version {
 
 fn text(versions: &[Version], screen: &Screen) -> String {
     let mut table = TextTable::new([column("COMPONENT", 0), folded("VERSION", 0)]);
-    for row in versions {
+    for row in versions.iter().filter(|row| row.component != CONTROLLERS) {
         let version = match row.revision {
             Some(_) => program::version_and_revision(),
             None => &row.version,
@@ -147,6 +152,6 @@ fn features(calico: &Capabilities) -> Vec<Version> {
         Some(_) => calico.controllers().join(","),
         None => "unknown".into(),
     };
-    rows.push(Version::new("IPAM controllers", controllers));
+    rows.push(Version::new(CONTROLLERS, controllers));
     rows
 }

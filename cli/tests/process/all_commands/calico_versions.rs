@@ -68,9 +68,9 @@ async fn refuses_settings_that_calico_lacks(lab: &Lab) {
     let rows = [
         "load-balancer IPAM no: needs Calico v3.30",
         "take-over of empty blocks no: needs Calico v3.32",
-        "IPAM controllers node [",
     ];
     expect(lab, "version", 0, &rows);
+    expect(lab, "version -o name", 0, &["IPAM controllers/node "]);
 }
 
 async fn refuses_to_split_pools_of_the_tigera_operator(lab: &Lab) {
