@@ -21,7 +21,8 @@ use crate::user::user_name;
 While the datastore is locked, Felix stops on every node, so changes of network policies and routes \
      are not applied. Pods that need an address do not start, and pods cannot be deleted. \
      Tunnels ignore the lock: a calico-node that starts may still claim a block and an address. \
-     Unlock the datastore with `ipamctl unlock` as soon as possible.")]
+     Keep the lock short, but run `ipamctl doctor` before `ipamctl unlock`. If an address in use \
+     has no allocation, as after a restore, the next pod may get that address.")]
 pub struct LockArgs {
     /// Why the datastore is locked, for others who find it locked.
     #[arg(long, value_name = "TEXT", default_value = "no reason given")]
@@ -38,6 +39,9 @@ pub struct LockArgs {
 
 /// Arguments of `unlock`.
 #[derive(Debug, Args)]
+#[command(after_long_help = "\
+This command does not check the addresses, so run `ipamctl doctor` first and follow its steps. \
+     If an address in use has no allocation, as after a restore, the next pod may get that address.")]
 pub struct UnlockArgs {
     /// The cluster to connect to.
     #[command(flatten)]
@@ -128,11 +132,12 @@ pub(crate) fn lock(args: &LockArgs) -> Result<CommandResult, Error> {
         "The datastore is locked. Until you run `ipamctl unlock`, Felix stops on every node, so \
          changes of network policies and routes are not applied; pods that need an address do not \
          start, and pods cannot be deleted. A calico-node that starts may still claim a block and a \
-         tunnel address."
+         tunnel address. Before you unlock, run `ipamctl doctor` to check that every address in \
+         use is allocated."
             .into()
     } else {
         format!(
-            "The datastore was already locked {}.",
+            "The datastore was already locked {}. Run `ipamctl doctor` before you unlock it.",
             Lock::origin(&before)
         )
     };
@@ -158,7 +163,10 @@ pub(crate) fn unlock(args: &UnlockArgs) -> Result<CommandResult, Error> {
     let LockChange { changed, before } = set_lock(&cluster, None)?;
     let text = if changed {
         let origin = Lock::origin(&before);
-        format!("The datastore is unlocked. It had been locked {origin}.")
+        format!(
+            "The datastore is unlocked. It had been locked {origin}. If you have not run `ipamctl \
+             doctor` before unlocking, run it now to check that every address in use is allocated."
+        )
     } else {
         "The datastore was not locked.".into()
     };
