@@ -33,7 +33,7 @@ pub struct CollectArgs {
 
     /// Replace the names of nodes, namespaces, pods, workloads, Services and virtual machines by
     /// pseudonyms. Each name has the same pseudonym everywhere in the file. Labels are removed,
-    /// unless a pool selector or ipamctl reads them. Addresses and names of pools are kept.
+    /// unless a pool selector or the programs read them. Addresses and names of pools are kept.
     /// Selectors that compare only a part of a name do not match any more.
     #[arg(long)]
     pub pseudonymize: bool,
@@ -125,7 +125,7 @@ fn note_remaining_labels(labels: &LabelFilter) {
     } else {
         note(format_args!(
             "note: the dump keeps the labels of nodes and namespaces that a pool selector or \
-             ipamctl reads. Review their values before you share the dump: {}",
+             the programs read. Review their values before you share the dump: {}",
             keys.join(", ")
         ));
     }

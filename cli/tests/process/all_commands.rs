@@ -10,5 +10,6 @@ mod live;
 mod opt_outs;
 mod other_ipam;
 mod recorded_states;
+mod shared_dumps;
 mod windows;
 mod written_files;
