@@ -6,7 +6,9 @@ use ipam::model::{Config, PoolKind};
 use ipam::{Row, StoreError};
 use ipam_accounting::Time;
 use ipam_client::networks::readable_networks;
-use ipam_diagnosis::{Command, Facts, Lock, OperatorPresence, Requests, Step, Target};
+use ipam_diagnosis::{
+    Command, Facts, Lock, OperatorPresence, ReleaseGuard, Requests, Step, Target,
+};
 use ipam_inspect::adoption::Reviewed;
 use ipam_inspect::pod_events::PodEvents;
 use ipam_objects::ApiGroup;
@@ -78,6 +80,7 @@ impl<'a> Known<'a> {
             calico_controller: loaded.dump.settings,
             group: loaded.dump.group.unwrap_or(ApiGroup::V1),
             scope: &self.scope,
+            has_hidden_pods: loaded.has_hidden_pods(),
             opt_outs: loaded.active_opt_outs(),
             lock: &self.lock,
             operator: &self.operator,
@@ -103,6 +106,21 @@ impl Loaded {
             return vec![Step::ask_doctor(text)];
         }
         steps.to_vec()
+    }
+
+    /// Returns whether a proxy hides the pods of a namespace, or did so when `collect` wrote a dump.
+    fn has_hidden_pods(&self) -> bool {
+        let access = &self.pod_access;
+        match self.cluster {
+            Some(_) => !access.hidden.is_empty(),
+            None => access.is_unconfirmed && self.dump.gaps().contains(&"Pod"),
+        }
+    }
+
+    /// Returns the check of every step that suggests a release.
+    pub(crate) fn release_guard(&self) -> ReleaseGuard {
+        let operator = self.operator.as_ref().unwrap_or(&OperatorPresence::Absent);
+        ReleaseGuard::new(lock(self), operator, self.has_hidden_pods())
     }
 
     /// Returns whether a pod needs a sandbox.

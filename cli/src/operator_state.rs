@@ -3,6 +3,8 @@
 //! Its configuration, its pods and its Lease show most of that. Only its admin port shows its
 //! conditions, and many users may not forward that port.
 
+mod leak_ages;
+mod leftover_lease;
 mod releases;
 mod reported;
 
@@ -19,6 +21,7 @@ use ipam_objects::update::ControllerSettings;
 use serde_json::Value;
 use tokio::time::timeout;
 
+use self::leftover_lease::expires_unrenewed;
 use self::releases::idle_leader;
 pub(crate) use self::releases::with_overdue;
 pub(crate) use self::reported::{AuditRecord, Reported};
@@ -162,6 +165,13 @@ impl Reader<'_> {
             Ok(status) => {
                 add_status(&mut state, &status);
                 state.idle_leader = leader.and_then(|pod| idle_leader(&pod.name, port, &status));
+                if let Some(leader) = leader
+                    && self.calico.is_some_and(|settings| settings.other_collector)
+                {
+                    let namespace = &installation.namespace;
+                    state.leak_ages =
+                        leak_ages::read(self.cluster, namespace, &leader.name, port).await;
+                }
             }
             Err(why) => state.conditions_unread = Some(why),
         }
@@ -190,8 +200,13 @@ impl Reader<'_> {
         let name = self.given.clone().unwrap_or_default().lease("");
         let leases = promptly(Lease::list(&self.cluster.store, &name)).await;
         let is_held = |lease: &Lease| lease.holder.is_some() && lease.is_fresh(self.now);
-        let lease = leases.ok()?.into_iter().find(is_held)?;
+        let mut held = leases.ok()?.into_iter().filter(is_held);
+        let lease = held.next()?;
         let Some(given) = &self.given else {
+            let is_only_lease = held.next().is_none();
+            if is_only_lease && expires_unrenewed(self.cluster, &lease, self.now).await {
+                return None;
+            }
             return Some(OperatorPresence::Unknown(format!(
                 "it holds the Lease {}, but has no pod; name its configuration with --config",
                 lease.name

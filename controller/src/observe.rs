@@ -14,6 +14,7 @@ pub mod dependencies;
 pub(crate) mod diagnosis;
 pub mod events;
 pub mod gauges;
+pub(crate) mod leak_ages;
 pub(crate) mod log;
 mod opt_outs;
 mod publish;

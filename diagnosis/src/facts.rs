@@ -20,7 +20,7 @@ use ipam_objects::networks::{CalicoConfig, NetworkConfig, networks_in_files};
 use ipam_objects::update::ControllerSettings;
 use ipnet::IpNet;
 
-use crate::{Area, Forecast, Gap, Lock, OperatorPresence};
+use crate::{Area, Forecast, Gap, Lock, OperatorPresence, ReleaseGuard};
 
 /// What is known of a cluster. What depends on a part that is `None` is reported as not checked.
 #[derive(Clone, Copy)]
@@ -41,6 +41,8 @@ pub struct Facts<'a> {
     pub group: ApiGroup,
     /// Which pods get their addresses from Calico's IPAM.
     pub scope: &'a IpamScope,
+    /// Whether a proxy hides the pods of a namespace from the user.
+    pub has_hidden_pods: bool,
     /// What must not be released.
     pub opt_outs: ActiveOptOuts<'a>,
     /// Whether the datastore is locked.
@@ -73,7 +75,12 @@ impl<'a> Facts<'a> {
         Forecast::new(self.cache, rules, self.operator, self.now)
             .with_calico(self.cache, self.calico_controller, self.now)
             .with_invalid_config(is_invalid)
-            .with_lock(self.lock.clone())
+            .with_guard(self.release_guard())
+    }
+
+    /// Returns the check of every step that suggests a release.
+    pub(crate) fn release_guard(&self) -> ReleaseGuard {
+        ReleaseGuard::new(self.lock.clone(), self.operator, self.has_hidden_pods)
     }
 
     /// Returns whether the pods can be placed in the copy. The operator knows no requests, and its

@@ -2,6 +2,7 @@
 
 mod calico;
 mod fate;
+mod permit;
 mod problems;
 mod unready;
 mod young;
@@ -26,7 +27,8 @@ use ipam_objects::update::ControllerSettings;
 use self::calico::CalicoController;
 use self::young::Young;
 use crate::{
-    Breaker, Command, Health, Lock, OperatorPresence, OperatorState, Step, Target, changes,
+    Breaker, Command, Health, Lock, OperatorPresence, OperatorState, ReleaseGuard, Step, Target,
+    changes,
 };
 
 pub use self::fate::Fate;
@@ -91,7 +93,8 @@ pub struct Forecast<'a> {
     /// The young ones among the leaks that can be released.
     young: Option<Young>,
     has_invalid_config: bool,
-    lock: Lock,
+    guard: ReleaseGuard,
+    now: Time,
     breaker: Option<Counted>,
     uncertain: usize,
 }
@@ -143,7 +146,8 @@ impl<'a> Forecast<'a> {
             unready: unready.collect(),
             young: Young::among(leaks.iter().filter(|leak| leak.can_be_released())),
             has_invalid_config: false,
-            lock: Lock::Unknown,
+            guard: ReleaseGuard::new(Lock::Unknown, operator, false),
+            now,
             leaks,
             by_pool: OnceLock::new(),
             breaker,
@@ -158,10 +162,10 @@ impl<'a> Forecast<'a> {
         self
     }
 
-    /// Records the state of the datastore lock.
+    /// Records the circumstances that forbid a release, or call for a warning.
     #[must_use]
-    pub fn with_lock(mut self, lock: Lock) -> Self {
-        self.lock = lock;
+    pub fn with_guard(mut self, guard: ReleaseGuard) -> Self {
+        self.guard = guard;
         self
     }
 
@@ -177,8 +181,10 @@ impl<'a> Forecast<'a> {
         if !self.leaks.is_empty()
             && let Some(controller) = CalicoController::find(cache, settings, now)
         {
+            let operator = self.operator.state();
             for leak in &mut self.leaks {
-                controller.revise(leak);
+                let age = operator.and_then(|state| state.leak_ages.get(&leak.ip));
+                controller.revise(leak, age.copied());
             }
         }
         self
@@ -249,22 +255,21 @@ impl<'a> Forecast<'a> {
             Some(young) => young.qualify(&text),
             None => text,
         };
-        let mut first = Vec::new();
+        let mut step = Step::run(text, release);
         if self.has_invalid_config {
-            first.push("the IPAM configuration is valid again".to_owned());
+            step = step.after_checking("the IPAM configuration is valid again");
         }
         if let Some(counted) = self.breaker {
-            first.push(format!(
-                "the pods are really gone, and not just missing after a restore: {}",
-                why_breaker_holds(counted, self.operator)
-            ));
-        } else if self.operator.states().iter().any(|state| state.paused) {
-            first.push("the reason for the operator's pause is over".into());
+            step = step.after_checking(self.breaker_condition(counted));
         }
-        self.lock.permitting(
-            first
-                .into_iter()
-                .fold(Step::run(text, release), Step::after_checking),
+        self.guard.apply(step)
+    }
+
+    /// Returns what a person must make sure of before overriding the circuit breaker.
+    fn breaker_condition(&self, counted: Counted) -> String {
+        format!(
+            "the pods are really gone, and not just missing after a restore: {}",
+            why_breaker_holds(counted, self.operator)
         )
     }
 
@@ -282,11 +287,19 @@ impl<'a> Forecast<'a> {
     /// Returns what a user should do about some leaks with this fate; nothing if the operator does
     /// it.
     pub fn steps_for(&self, fate: Fate, leaks: &[&Leak]) -> Vec<Step> {
+        self.steps_with(fate, leaks, &Self::release_all())
+    }
+
+    /// Does the same with a command that releases only these addresses.
+    pub fn steps_for_addresses(&self, fate: Fate, leaks: &[&Leak]) -> Vec<Step> {
+        let command = changes::release().values(leaks.iter().map(|leak| leak.ip));
+        self.steps_with(fate, leaks, &command)
+    }
+
+    fn steps_with(&self, fate: Fate, leaks: &[&Leak], command: &Command) -> Vec<Step> {
         let them = if leaks.len() == 1 { "it" } else { "them" };
-        let release = |alternative: &str| {
-            let text = format!("release {them}{alternative}");
-            vec![self.release_of(text, leaks, Self::release_all())]
-        };
+        let release_step = |text: String| self.release_of(text, leaks, command.clone());
+        let release = |remark: &str| vec![release_step(format!("release {them}{remark}"))];
         let mut steps = match fate {
             Fate::Released | Fate::UnreadOperator => Vec::new(),
             Fate::Calico => release(" if you cannot wait"),
@@ -295,16 +308,14 @@ impl<'a> Forecast<'a> {
                 "see what keeps each of them",
                 Command::ipamctl("check --only leaked --limit 0 -o wide"),
             )],
-            Fate::MassDeparture => vec![
-                Step::run(
-                    "list the addresses, and pass them to the command `release`",
-                    Command::ipamctl("check --only departed -o name"),
-                )
-                .after_checking("the machines are gone, and not only their Node objects"),
-            ],
-            Fate::Breaker => {
-                release(". Or let the operator do it: `ipamctl status` prints a permit")
-            }
+            Fate::MassDeparture => vec![self.release_of_departed(command)],
+            Fate::Breaker => match self.permit() {
+                Some(permit) => {
+                    let text = format!("if you cannot set chart values, release {them} yourself");
+                    vec![permit, release_step(text)]
+                }
+                None => release(""),
+            },
             Fate::UnknownOperatorBreaker => {
                 release(". Or let the operator do it, with a permit in `brake.allow`")
             }
@@ -323,6 +334,21 @@ impl<'a> Forecast<'a> {
             steps.insert(at, calico::switch_off(self.operator));
         }
         steps
+    }
+
+    /// Returns the step for leaks of a mass departure, which only a list of addresses releases.
+    fn release_of_departed(&self, command: &Command) -> Step {
+        let are_gone = "the machines are gone, and not only their Node objects";
+        if *command == Self::release_all() {
+            let list = Step::run(
+                "list the addresses, and pass them to the command `release`",
+                Command::ipamctl("check --only departed -o name"),
+            );
+            self.guard.before_release(list.after_checking(are_gone))
+        } else {
+            let release = Step::run("release what the deleted node has left", command.clone());
+            self.guard.apply(release.after_checking(are_gone))
+        }
     }
 
     /// Returns the names of the nodes that keep these leaks because they are not ready.

@@ -8,7 +8,7 @@
 //! | module | content |
 //! |---|---|
 //! | `step`, `runbooks`, `problem` | the output: [`Step`], the closed list of [`changes`], [`Problem`] with its [`ProblemKind`], and [`Diagnosis`] |
-//! | `lock`, `operator`, `leaks`, `facts` | the input: [`Facts`], with the [`Forecast`] of the leaks |
+//! | `lock`, `operator`, `release_guard`, `leaks`, `facts` | the input: [`Facts`], with the [`Forecast`] of the leaks |
 //! | `calico_node`, `rollout`, `machines` | what steps must know of calico-node, workloads and virtual machines |
 //! | `message`, `pending` | the pods without an address, and the errors of their plugins |
 //! | `naming`, `need`, [`placement`] | what a pod asks of the pools, and its assignment in a copy |
@@ -40,6 +40,7 @@ mod operator;
 mod pending;
 pub mod placement;
 mod problem;
+mod release_guard;
 mod restarts;
 mod rollout;
 mod room;
@@ -70,6 +71,7 @@ pub use self::problem::{
     Affected, Area, ClusterVerdict, Diagnosis, Gap, Line, Problem, ProblemKind, Severity, Status,
     with_short_ids,
 };
+pub use self::release_guard::ReleaseGuard;
 use self::room::Shortages;
 pub use self::room_advice::RoomAdvice;
 pub use self::step::{Command, Step, Target, changes};

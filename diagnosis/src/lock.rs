@@ -68,7 +68,7 @@ impl Lock {
     }
 
     /// Returns a step, or in place of one that would clean up such a copy, why not.
-    pub fn permitting(&self, step: Step) -> Step {
+    pub(crate) fn permitting(&self, step: Step) -> Step {
         if self.may_be_of_migration() && step.command.as_ref().is_some_and(Command::cleans_up) {
             return Step::see(
                 "change nothing while Calico's migration may hold the lock",

@@ -7,6 +7,7 @@ use ipam_inspect::installed::{Condition, Health, OperatorState, Overdue};
 use crate::problem::Figure;
 use crate::{
     Affected, Area, Command, Fate, Forecast, Gap, Problem, ProblemKind, Severity, Step, changes,
+    runbooks,
 };
 
 /// Conditions for which there is another problem.
@@ -132,7 +133,7 @@ impl OperatorPresence {
             return Vec::new();
         };
         let problem = |kind: ProblemKind, cause: String| Problem {
-            steps: vec![Step::run("see its state", Command::ipamctl("status"))],
+            steps: next_steps(state),
             ..Problem::new(kind, Area::Operator, Severity::Risk, cause)
         };
         if let Health::Stopped(why) = &state.health {
@@ -209,6 +210,28 @@ fn not_running(state: &OperatorState) -> &'static str {
     } else {
         "does not work"
     }
+}
+
+/// Returns the steps for a problem that has none of its own. `ipamctl status` helps only while a
+/// leader answers, and otherwise refers to `doctor`.
+fn next_steps(state: &OperatorState) -> Vec<Step> {
+    if state.is_scaled_down {
+        let text = "find out why the operator was stopped, and then start it again";
+        return vec![Step::see(text, runbooks::START_AGAIN)];
+    }
+    if matches!(state.health, Health::Stopped(_)) && state.conditions_unread.is_some() {
+        return vec![
+            Step::see(
+                "if no pod of the operator runs, find out why",
+                runbooks::OPERATOR_ABSENT,
+            ),
+            Step::see(
+                "if its pods run, check the leader election",
+                runbooks::LEADERLESS,
+            ),
+        ];
+    }
+    vec![Step::run("see its state", Command::ipamctl("status"))]
 }
 
 fn restart(state: &OperatorState) -> Step {

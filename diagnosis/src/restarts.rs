@@ -173,7 +173,9 @@ impl<'a> Restarts<'a> {
         let mut rolled = BTreeSet::new();
         for ((namespace, workload), count) in affected {
             let replicas = successors.replicas(namespace, workload);
-            let is_worth_it = count > 1 || replicas.len() == 1;
+            // Only a Deployment starts the replacement of its only pod before it stops that pod.
+            let avoids_downtime = replicas.len() == 1 && workload.is("apps", "Deployment");
+            let is_worth_it = count > 1 || avoids_downtime;
             let can_roll = |pod: &PodId| successors.can_roll(*pod, taken + replicas.len());
             if rollout::rolls(workload)
                 && is_worth_it

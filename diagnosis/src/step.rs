@@ -276,6 +276,11 @@ impl Command {
                 .is_some_and(|name| name == "release" || name == "repair")
     }
 
+    /// Returns whether the command releases addresses, handles or blocks.
+    pub(crate) fn releases(&self) -> bool {
+        self.argv.starts_with(&changes::release().argv)
+    }
+
     fn is_ipamctl(&self) -> bool {
         self.argv.first().is_some_and(|name| name == "ipamctl")
     }

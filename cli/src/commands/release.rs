@@ -6,6 +6,7 @@
 //! * An address is released only if the rules of `judge` prove that it is not used, with the same
 //!   guards as in the operator. No option overrides this.
 //! * The pods, nodes and virtual machines concerned are read again immediately before the write.
+//! * Nothing is released while a proxy is known to hide the pods of a namespace.
 //! * The write takes effect only on exactly the allocation that was judged.
 //! * What `--all-leaked` has chosen is released only if a second read, two minutes later, finds the
 //!   same allocation still leaked, and neither read shows its node in a mass departure.

@@ -93,7 +93,7 @@ fn the_forecast_of_a_release_counts_in_mode_pause_and_circuit_breaker() {
         };
         let item = first_item(&with_leaks(blocks), &command);
         wording.add(text(&item["release"]));
-        let is_advised = text(&item["remedy"]).contains("`ipamctl release --all-leaked");
+        let is_advised = text(&item["remedy"]).contains("`ipamctl release 10.1.0.1");
         assert_eq!(is_advised, needs_user, "{item:#}");
     }
 }
@@ -264,5 +264,19 @@ fn the_operator_lists_few_addresses_of_a_shared_handle() {
         let answer = explain(&state, "10.1.0.0".parse().expect("an address"));
         assert_eq!(answer["othersOfHandle"].as_array().map(Vec::len), Some(16));
         assert_eq!(answer["othersOmitted"], blocks * 8 - 1 - 16);
+    }
+}
+
+#[test]
+fn the_suggested_release_lists_only_the_explained_addresses() {
+    let owners = [of_pod("db", "a"), of_pod("web", "a"), of_pod("web", "a")];
+    let cluster = two_pools().block("10.1.0.0/29", "a", &owners).complete();
+    for (target, addresses) in [("10.1.0.1", "10.1.0.1"), ("ns/web", "10.1.0.1 10.1.0.2")] {
+        let (out, _) = on_dump(&cluster, &format!("explain {target}"));
+        let commands: Vec<&str> = out
+            .lines()
+            .filter_map(|line| line.trim().strip_prefix("ipamctl release "))
+            .collect();
+        assert_eq!(commands, [addresses], "{out}");
     }
 }

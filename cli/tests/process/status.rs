@@ -4,6 +4,7 @@ mod installations;
 
 use std::collections::VecDeque;
 
+use ipam_client::admin::read_admin_address;
 use ipam_operator::clocks::{Now, RealClocks};
 use ipam_operator::http::admin::admin;
 use ipam_operator::http::ports::{PortLimits, serve};
@@ -11,7 +12,9 @@ use ipam_operator::leadership::Leadership;
 use ipam_operator::observe::status::{PassSummary, Status};
 use ipam_operator::state::policy::Mode;
 use ipam_tests::script::World;
+use serde_json::json;
 use tokio::net::TcpListener;
+use tokio::task::spawn_blocking;
 
 use crate::support::shell::{ipamctl, result};
 
@@ -21,6 +24,17 @@ const FULL: &str = "node a\npool p 10.0.0.0/31\npod ns/x on a ips 10.0.0.0\n\
 
 /// Returns the output and the exit status of `status` for an operator after a script.
 async fn status_after(script: &str) -> (String, Option<i32>) {
+    let run = |address: String| ipamctl(&["status", "--address", &address]).output();
+    let output = with_admin_port(script, async |address| {
+        spawn_blocking(move || run(address)).await
+    })
+    .await;
+    let (text, _, code) = result(&output.expect("ends").expect("runs"));
+    (text, code)
+}
+
+/// Passes the address of the admin port of an operator after a script to a client.
+async fn with_admin_port<T>(script: &str, client: impl AsyncFnOnce(String) -> T) -> T {
     let mut world = World::default();
     let script = format!("{script}\nhandles\nstep\naudit");
     world.say(&script).unwrap_or_else(|e| panic!("{e}"));
@@ -41,14 +55,11 @@ async fn status_after(script: &str) -> (String, Option<i32>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener.local_addr().expect("bound").to_string();
     let server = serve(listener, admin(status, false), None, PortLimits::default());
-    let run = move || ipamctl(&["status", "--address", &address]).output();
-    let output = tokio::select! {
-        done = tokio::task::spawn_blocking(run) => done.expect("ends").expect("runs"),
+    tokio::select! {
+        done = client(address) => done,
         never = server => match never {},
         () = answers => panic!("the server has stopped"),
-    };
-    let (text, _, code) = result(&output);
-    (text, code)
+    }
 }
 
 #[tokio::test]
@@ -73,5 +84,23 @@ async fn the_verdict_on_the_cluster_comes_first_and_leaves_the_exit_status_alone
         assert!(!text.contains(remedy), "no step comes from a port: {text}");
         assert!(!text.contains("All conditions are normal"), "{text}");
         assert_eq!(code, Some(0), "it is about the operator");
+    }
+}
+
+/// Calico's controller runs with a grace period of 15 minutes, and 10.0.0.1 is leaked.
+const LEAK_BESIDE_CALICO: &str = "mode audit\ncontrollers 15m\nnode a\npool p 10.0.0.0/26\n\
+    pod kube-system/calico-kube-controllers-x on a ips 10.0.0.0\n\
+    block 10.0.0.0/26 a .0=g:kube-system/calico-kube-controllers-x@a .1=h:ns/job@a\nstep\n";
+
+#[tokio::test]
+async fn a_leak_is_a_problem_only_once_calico_is_late() {
+    for (seconds, is_healthy) in [(8, true), (1799, true), (1800, false)] {
+        let script = format!("{LEAK_BESIDE_CALICO}wait {seconds}s");
+        let path = "/status?diagnosis=true&leaks=true";
+        let read = async |address: String| read_admin_address(&address, path).await;
+        let status = with_admin_port(&script, read).await.expect("a status");
+        assert_eq!(status["leakAgeSeconds"], json!({"10.0.0.1": seconds}));
+        let verdict = &status["diagnosis"]["verdict"];
+        assert_eq!(verdict == "healthy", is_healthy, "{status:#}");
     }
 }

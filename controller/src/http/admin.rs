@@ -1,6 +1,7 @@
 //! HTTP endpoints: metrics and probes on one port, the admin pages and API on another. Only GET is
 //! served.
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::net::IpAddr;
 use std::time::Duration;
@@ -24,6 +25,7 @@ use tower_http::compression::CompressionLayer;
 
 use crate::http::page::{self, PageKind, PageQuery, REFRESH, STYLE};
 use crate::observe::diagnosis::Known;
+use crate::observe::leak_ages::leak_ages;
 use crate::observe::status::Status;
 
 /// Time for which `/status` waits for a diagnosis. `ipamctl` must get the rest of the status even
@@ -266,6 +268,8 @@ struct AddressQuery {
 struct StatusQuery {
     #[serde(default)]
     diagnosis: bool,
+    #[serde(default)]
+    leaks: bool,
 }
 
 async fn show_status(
@@ -280,7 +284,20 @@ async fn show_status(
     if query.diagnosis {
         answer["diagnosis"] = serde_json::json!(diagnosis(&status).await);
     }
+    if query.leaks {
+        answer["leakAgeSeconds"] = serde_json::json!(leak_age_seconds(&status).await);
+    }
     json(&answer)
+}
+
+/// Returns the age of each leak that the leader knows; `None` if its main loop is busy.
+async fn leak_age_seconds(status: &Status) -> Option<BTreeMap<IpAddr, i64>> {
+    if !status.is_leader() {
+        return None;
+    }
+    let ages = timeout(DIAGNOSIS_TIMEOUT, status.ask(leak_ages)).await;
+    let ages = ages.ok()??.into_iter();
+    Some(ages.map(|(ip, age)| (ip, age.num_seconds())).collect())
 }
 
 /// Returns the diagnosis of the leader; `None` if its main loop is busy or lacks objects.

@@ -15,6 +15,7 @@ use ipam_diagnosis::{
 use ipam_inspect::adoption::Reviewed;
 use ipam_objects::ApiGroup;
 
+use crate::observe::leak_ages::leak_ages;
 use crate::observe::snapshot::StateSnapshot;
 use crate::observe::status::PassSummary;
 use crate::state::brake::BrakeState;
@@ -79,6 +80,7 @@ impl<'a> Known<'a> {
             calico_controller: view.settings(),
             group: view.group.unwrap_or(ApiGroup::V1),
             scope: &self.scope,
+            has_hidden_pods: false,
             opt_outs: ActiveOptOuts::new(&view.cache, &view.annotated, &policy.opt_outs),
             lock: &self.lock,
             operator: &self.operator,
@@ -216,6 +218,7 @@ fn operator_state(state: &StateSnapshot<'_>, report: &PassSummary) -> OperatorSt
         adopts: state.adopts,
         health,
         conditions,
+        leak_ages: leak_ages(state),
         ..OperatorState::default()
     }
 }

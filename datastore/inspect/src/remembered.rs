@@ -123,6 +123,11 @@ impl Lease {
         Ok(leases)
     }
 
+    /// Returns the end of its validity, by the clock of the replica that has written it.
+    pub fn expires(&self) -> Option<Time> {
+        self.expires
+    }
+
     /// Returns whether a replica has written the Lease lately, by the API server's time `now`.
     pub fn is_fresh(&self, now: Time) -> bool {
         self.expires.is_some_and(|end| now - end <= Self::SKEW)

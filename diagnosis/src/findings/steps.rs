@@ -36,7 +36,8 @@ impl Remedies<'_> {
     /// Returns what to do about findings that have this cause.
     pub(super) fn steps(&self, cause: &Cause, findings: &[&AnyFinding]) -> Vec<Step> {
         let steps = self.own_steps(cause, findings).into_iter();
-        steps.map(|step| self.facts.lock.permitting(step)).collect()
+        let guard = self.facts.release_guard();
+        steps.map(|step| guard.apply(step)).collect()
     }
 
     /// Returns the steps that end a cause if it is the only one.

@@ -31,6 +31,7 @@ fn with_facts<T>(findings: &[AnyFinding], test: impl FnOnce(&Facts<'_>) -> T) ->
         calico_controller: None,
         group: ApiGroup::V1,
         scope: &IpamScope::default(),
+        has_hidden_pods: false,
         opt_outs: ActiveOptOuts::new(&cache, &annotations, &configured),
         lock: &Lock::Open,
         operator: &OperatorPresence::Absent,

@@ -4,8 +4,9 @@
 //! and at once on a deleted node. It knows nothing of nodes that are not ready, opt-outs or the
 //! circuit breaker. `docs/reference/rules.md` lists what it keeps.
 //!
-//! No object shows whether it works, or since when an address is leaked. But a leak is never older
-//! than its allocation, so only a recent allocation proves that the controller is not late.
+//! No object shows whether it works, or since when an address is leaked. But an operator knows when
+//! it first saw a leak, and a leak is never older than its allocation. One of the two must show
+//! that the controller is not late.
 
 use chrono::TimeDelta;
 use ipam_accounting::facts::{Finished, Lookup, OwnerClass};
@@ -23,6 +24,10 @@ use crate::{OperatorPresence, OperatorState, Step};
 const POD: &str = "calico-kube-controllers-";
 /// Its namespaces with the Tigera operator, and with Calico's manifests.
 const NAMESPACES: [&str; 2] = ["calico-system", "kube-system"];
+
+/// Number of grace periods after which the controller is late. It looks for leaks twice in each
+/// grace period, which can delay both the start of the wait and the release.
+const MAX_GRACE_PERIODS: i32 = 2;
 
 /// A controller that is set to release leaks, and whose pod has started.
 pub(super) struct CalicoController<'a> {
@@ -43,8 +48,9 @@ impl<'a> CalicoController<'a> {
         (settings.other_collector && has_pod(cache)).then_some(Self { cache, grace, now })
     }
 
-    /// Corrects the forecast of a leak, which so far knows only the operator.
-    pub(super) fn revise(&self, leak: &mut Leak) {
+    /// Corrects the forecast of a leak, which so far knows only the operator. `age` is the time
+    /// since the operator first saw the leak.
+    pub(super) fn revise(&self, leak: &mut Leak, age: Option<TimeDelta>) {
         let Some((block, slot)) = self.cache.slot(leak.at) else {
             return;
         };
@@ -52,13 +58,17 @@ impl<'a> CalicoController<'a> {
             return;
         }
         match leak.fate {
-            Fate::Released | Fate::UnreadOperator | Fate::Calico | Fate::CalicoAgeUnknown => {}
+            Fate::Released
+            | Fate::UnreadOperator
+            | Fate::Calico
+            | Fate::CalicoAgeUnknown
+            | Fate::CalicoLate => {}
             Fate::NoGracePeriod
             | Fate::Audit
             | Fate::Paused
             | Fate::Stopped
             | Fate::NoOperator
-            | Fate::UnknownOperator => leak.fate = self.fate(slot),
+            | Fate::UnknownOperator => leak.fate = self.fate(slot, age),
             Fate::Breaker
             | Fate::UnknownOperatorBreaker
             | Fate::MassDeparture
@@ -103,13 +113,16 @@ impl<'a> CalicoController<'a> {
         matches!(self.cache.pod(pod), Lookup::Seen(facts) if facts.reported)
     }
 
-    fn fate(&self, slot: &Slot) -> Fate {
+    fn fate(&self, slot: &Slot, age: Option<TimeDelta>) -> Fate {
         // A time in the future comes from a wrong clock, and proves nothing.
         let is_recent = |time: Time| time <= self.now && self.now - time < self.grace;
         if slot.recorded().is_some_and(is_recent) {
-            Fate::Calico
-        } else {
-            Fate::CalicoAgeUnknown
+            return Fate::Calico;
+        }
+        match age {
+            Some(age) if age / MAX_GRACE_PERIODS < self.grace => Fate::Calico,
+            Some(_) => Fate::CalicoLate,
+            None => Fate::CalicoAgeUnknown,
         }
     }
 }

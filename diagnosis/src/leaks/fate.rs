@@ -7,10 +7,12 @@ pub enum Fate {
     Released,
     /// The operator is set to release it, but its state could not be read.
     UnreadOperator,
-    /// Calico's controller is going to release it: it is younger than the grace period of that.
+    /// Calico's controller is going to release it, and is not late yet.
     Calico,
     /// Calico's controller should release it, but may have failed to for a long time.
     CalicoAgeUnknown,
+    /// Calico's controller should have released it, because the operator has seen it for too long.
+    CalicoLate,
     /// The operator's circuit breaker holds it back, or will.
     Breaker,
     /// The operator keeps it, because its grace period is 0.
@@ -48,6 +50,10 @@ impl Fate {
             Self::CalicoAgeUnknown => {
                 "Calico's own controller should release leaks, but their age is unknown, so it \
                  may be failing"
+            }
+            Self::CalicoLate => {
+                "calico-kube-controllers has left leaks for more than twice its grace period, so \
+                 it may be failing"
             }
             Self::Breaker => "the operator's circuit breaker holds back releases",
             Self::NoGracePeriod => "with a leak grace period of 0, the operator keeps leaks",

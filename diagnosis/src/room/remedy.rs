@@ -317,10 +317,15 @@ impl<'a> Planner<'a> {
                     self.draft.trial.config().cooldown_seconds,
                     &achieves,
                 )),
-                _ => stage.steps(&achieves),
+                _ => {
+                    let guard = self.facts.release_guard();
+                    let steps = stage.steps(&achieves).into_iter();
+                    steps.map(|step| guard.apply(step)).collect()
+                }
             };
             if let Achievement::StartsPods { started, .. } = achievement
                 && let Some(last) = steps.last_mut()
+                && last.effect.is_some()
             {
                 last.starts_pods = Some(started);
             }

@@ -188,6 +188,7 @@ trait Tried {
             calico_controller: None,
             group: ApiGroup::V1,
             scope: &scope,
+            has_hidden_pods: false,
             opt_outs: ActiveOptOuts::new(&cache, &annotations, &configured),
             lock: &Lock::Open,
             operator: &OperatorPresence::Absent,

@@ -231,8 +231,6 @@ fn release_old_sandbox(facts: &Facts<'_>, pod: &Pod<'_>, ip: IpAddr) -> Vec<Step
         .value(pod.namespace)
         .words("--node")
         .value(facts.cache.node_text(pod.node));
-    vec![
-        delete,
-        Step::run("release the address, which is leaked then", release),
-    ]
+    let release = Step::run("release the address, which is leaked then", release);
+    vec![delete, facts.release_guard().apply(release)]
 }

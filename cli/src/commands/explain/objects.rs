@@ -224,7 +224,7 @@ fn empty_blocks_text(loaded: &Loaded, node: &str, named: &Target, screen: &Scree
         );
         let remedy = format!(
             "{are} empty; {}",
-            crate::known::lock(loaded).permitting(step).clause(named)
+            loaded.release_guard().apply(step).clause(named)
         );
         out += &field(screen, "Remedy:", &remedy);
     }

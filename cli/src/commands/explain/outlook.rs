@@ -1,16 +1,24 @@
 //! What will happen to a leak, from the forecast of the diagnosis.
 
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
 use chrono::TimeDelta;
 use ipam_accounting::Time;
 use ipam_accounting::inventory::AllocRef;
 use ipam_accounting::schedule::{GracePeriods, Wait};
-use ipam_diagnosis::{Fate, Forecast, OperatorPresence, Step};
+use ipam_diagnosis::{Fate, Forecast, Leak, OperatorPresence, Step};
 
 use crate::snapshot::Loaded;
+
+/// Maximum number of addresses that a suggested release lists. With more, it releases all leaks.
+const MAX_LISTED: usize = 8;
 
 /// The future of the leaks of a cluster.
 pub(super) struct Outlook<'a> {
     forecast: Forecast<'a>,
+    /// The leaks that the user has asked about; `None` if there are too many to list.
+    explained: Option<Vec<Leak>>,
     /// The grace periods of the operator, or else those of the options.
     limits: GracePeriods,
     /// If several namespaces have an operator, the future under each of them.
@@ -31,20 +39,25 @@ impl<'a> Outlook<'a> {
         loaded: &Loaded,
         operator: &'a OperatorPresence,
         given: GracePeriods,
+        ips: &BTreeSet<IpAddr>,
         now: Time,
     ) -> Self {
         let mut by_namespace = Vec::new();
         if let OperatorPresence::Several(all) = operator {
             for (namespace, one) in all {
-                by_namespace.push((namespace.as_str(), Self::new(loaded, one, given, now)));
+                by_namespace.push((namespace.as_str(), Self::new(loaded, one, given, ips, now)));
             }
         }
+        let forecast = Forecast::new(&loaded.cache, loaded.release_rules(), operator, now)
+            .with_calico(&loaded.cache, loaded.dump.settings, now)
+            .with_invalid_config(loaded.has_invalid_config())
+            .with_guard(loaded.release_guard());
+        let mut explained = forecast.leaks().to_vec();
+        explained.retain(|leak| ips.contains(&leak.ip));
         Self {
             by_namespace,
-            forecast: Forecast::new(&loaded.cache, loaded.release_rules(), operator, now)
-                .with_calico(&loaded.cache, loaded.dump.settings, now)
-                .with_invalid_config(loaded.has_invalid_config())
-                .with_lock(crate::known::lock(loaded)),
+            forecast,
+            explained: (explained.len() <= MAX_LISTED).then_some(explained),
             limits: operator.state().map_or(given, |state| state.grace),
         }
     }
@@ -67,7 +80,9 @@ impl<'a> Outlook<'a> {
                 format!("by Calico's own controller, although {}", fate.reason())
             }
             (Fate::Calico, _) => "by Calico's own controller, after its grace period".into(),
-            (Fate::CalicoAgeUnknown, _) => format!("not certainly: {}", leak.fate.reason()),
+            (Fate::CalicoAgeUnknown | Fate::CalicoLate, _) => {
+                format!("not certainly: {}", leak.fate.reason())
+            }
             (Fate::UnreadOperator, Some(time)) => format!("only if the operator works, {time}"),
             (Fate::NodeNotReady, _) => format!("not at present: {}", leak.fate.reason()),
             (Fate::Released, Some(time)) => format!("by the operator, {time}"),
@@ -88,8 +103,22 @@ impl<'a> Outlook<'a> {
         Some(Prospect {
             release,
             fate: leak.fate,
-            steps: self.forecast.steps_for(leak.fate, &[leak]),
+            steps: self.steps(leak),
         })
+    }
+
+    /// Returns the steps for a leak, together with the other explained leaks that share its fate.
+    fn steps(&self, leak: &Leak) -> Vec<Step> {
+        match &self.explained {
+            Some(explained) if leak.obstacle.is_none() => {
+                let alike: Vec<&Leak> = explained
+                    .iter()
+                    .filter(|other| other.fate == leak.fate)
+                    .collect();
+                self.forecast.steps_for_addresses(leak.fate, &alike)
+            }
+            Some(_) | None => self.forecast.steps_for(leak.fate, &[leak]),
+        }
     }
 
     /// Describes when an operator releases a leak; `None` if a grace period of 0 prevents that.

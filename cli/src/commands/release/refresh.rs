@@ -25,8 +25,17 @@ use crate::snapshot::{ClusterClient, Loaded, Read, Source};
 
 /// Reads all objects, and judges them as of the API server's time. While that time is unknown, no
 /// allocation counts as old and no deletion as complete.
+///
+/// Every release starts from such a read, so this refuses all of them while pods are hidden.
 pub(super) fn read(cluster: ClusterClient) -> Result<Loaded, Error> {
     let mut loaded = Loaded::read(Source::connected(cluster), Read::ALL_UNCONFIRMED)?;
+    if !loaded.pod_access.hidden.is_empty() {
+        return Err(Error::Refused(
+            "refusing to release, because the pods of some namespaces are hidden from this user \
+             and may use any address. Run the command as a user who may list and get all pods"
+                .into(),
+        ));
+    }
     let now = loaded.clock().known_time();
     if now.is_none() {
         note(

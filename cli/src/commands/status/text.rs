@@ -65,10 +65,12 @@ fn verdict(replicas: &[Replica], target: &Target, screen: &Screen) -> String {
     let mut text = screen.fold(&diagnosis.headline(), 0);
     // The problems of the operator follow below the table.
     let mut problems = diagnosis.problems.iter();
-    if let Some(worst) = problems.find(|p| p.needs_person && p.area != Area::Operator) {
+    let worst = problems.find(|p| p.needs_person && p.area != Area::Operator);
+    if let Some(worst) = worst {
         text += &problem_text("", worst, target, screen);
     }
-    if diagnosis.verdict != ClusterVerdict::Healthy {
+    // For the problems of the operator, `doctor` refers to this command.
+    if worst.is_some() || diagnosis.verdict == ClusterVerdict::Incomplete {
         text += &format!("To check everything now and see what to do, run `{doctor}`.\n");
     }
     text

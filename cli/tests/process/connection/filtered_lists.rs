@@ -10,11 +10,14 @@ use ipam_tests::lab::cluster::Cluster;
 use serde_json::{Value, json};
 use tokio::task::{JoinSet, spawn_blocking};
 
+use crate::support::fixtures::of_pod;
 use crate::support::lab::{Lab, lab};
-use crate::support::printed::Printed;
 use crate::support::proxy::{Server, serve};
-use crate::support::shell::{folder, name, run};
+use crate::support::shell::{folder, name, run, words};
 use crate::support::wording::wording;
+
+/// Part of the paths by which the pods of the hidden namespace are read.
+const ONLY_SYS: &str = "/namespaces/sys/pods/";
 
 /// Namespace `ns` has the leak 10.0.0.7, and `sys` has more running pods than are read by name.
 fn cluster() -> Cluster {
@@ -35,6 +38,11 @@ fn cluster() -> Cluster {
 
 /// Runs a command behind a proxy that hides `sys`, and refuses paths with this part.
 async fn behind_proxy(lab: &Lab, refused: &'static str, line: String) -> String {
+    run_behind_proxy(lab, refused, line).await.0
+}
+
+/// Does the same, and also returns the exit status.
+async fn run_behind_proxy(lab: &Lab, refused: &'static str, line: String) -> (String, Option<i32>) {
     let server = Server::of(lab).await;
     let answer = async move |mut request: Request| {
         if request.uri().path().contains(refused) {
@@ -59,8 +67,8 @@ async fn behind_proxy(lab: &Lab, refused: &'static str, line: String) -> String 
             line.split(' ').chain(["--kubeconfig", name(&kubeconfig)]),
         ))
     };
-    let (out, notes, _) = spawn_blocking(program).await.expect("ends");
-    out + &notes
+    let (out, notes, status) = spawn_blocking(program).await.expect("ends");
+    (out + &notes, status)
 }
 
 /// Removes a report, and returns the addresses that calicoctl would release from it.
@@ -84,8 +92,7 @@ async fn a_pod_that_may_not_be_read_is_not_gone() {
         ["report.json", "dump.yaml"].map(|file| path.join(file).display().to_string());
     behind_proxy(&lab, "nothing", format!("check --report {report}")).await;
     assert!(unused_in(&report).contains(&"10.0.0.7".into()));
-    let only_sys = "/namespaces/sys/pods/";
-    for refused in [only_sys, "/pods/"] {
+    for refused in [ONLY_SYS, "/pods/"] {
         let checked =
             behind_proxy(&lab, refused, format!("check --limit 1 --report {report}")).await;
         wording.add(&checked);
@@ -94,10 +101,73 @@ async fn a_pod_that_may_not_be_read_is_not_gone() {
         run(&["check", "--from", &dump, "--report", &report]);
         assert!(unused_in(&report).is_empty());
     }
-    let planned = behind_proxy(&lab, only_sys, "release --all-leaked --dry-run".into()).await;
-    Printed(planned)
-        .mentions(&["10.0.0.7"])
-        .omits(&["10.0.1.0"]);
+}
+
+#[tokio::test]
+#[ignore = "needs tests/tools"]
+async fn nothing_is_released_while_a_namespace_is_hidden() {
+    let lab = lab(cluster().block("10.0.9.0/29", "gone", &[])).await;
+    let (_folder, path) = folder();
+    let report = path.join("report.json").display().to_string();
+    lab.session(&[&format!("check --report {report}")]);
+    let before = lab.allocated().await;
+    for form in [
+        "10.0.0.7",
+        "10.0.0.7 --force",
+        "10.0.0.7 --unowned",
+        "--all-leaked --second-read-after 0s",
+        "--empty-blocks",
+        &format!("--from-report {report} --force"),
+    ] {
+        let (_, status) = run_behind_proxy(&lab, ONLY_SYS, format!("release --yes {form}")).await;
+        assert_eq!(status, Some(1), "{form}");
+        assert_eq!(lab.allocated().await, before, "{form}");
+    }
+    let (said, gone) = lab
+        .released(&["release --yes --all-leaked --second-read-after 0s"])
+        .await;
+    assert_eq!(gone, ["10.0.0.7"], "{said}");
+}
+
+/// The pool is full, and a pod waits for an address.
+#[tokio::test]
+#[ignore = "needs tests/tools"]
+async fn no_command_suggests_a_release_while_a_namespace_is_hidden() {
+    let hidden = json!({"namespace": "sys", "pod": "dns", "node": "a"});
+    let cluster = Cluster::new("v3.32.1")
+        .core("Namespace", "sys")
+        .node("a")
+        .pool("p", "10.0.0.0/29")
+        .leaking("10.0.0.0/29", "a", 1)
+        .waiting("web", "a")
+        .pool("spare", "10.2.0.0/24")
+        .disabled()
+        .pool("old", "10.1.0.0/28")
+        .disabled()
+        .block("10.1.0.0/29", "a", &[hidden, of_pod("gone", "a")])
+        .pod("dns", "a", "10.1.0.0")
+        .with(json!({"metadata": {"namespace": "sys"}}))
+        .block("10.1.0.8/29", "deleted", &[]);
+    let lab = lab(cluster.complete()).await;
+    let compare = async |command: &str| {
+        let complete = words(&lab.session(&[command]));
+        assert!(complete.contains("ipamctl release"), "{complete}");
+        let filtered = words(&behind_proxy(&lab, ONLY_SYS, command.into()).await);
+        assert!(!filtered.contains("ipamctl release"), "{filtered}");
+    };
+    for command in [
+        "doctor -o wide",
+        "check",
+        "room",
+        "explain 10.0.0.7",
+        "explain node/deleted",
+    ] {
+        compare(command).await;
+    }
+    // A drain suggests a release only once the other pools have free addresses.
+    let spare = "/apis/crd.projectcalico.org/v1/ippools/spare";
+    lab.patch(spare, json!({"spec": {"disabled": false}})).await;
+    compare("drain old").await;
 }
 
 #[tokio::test]

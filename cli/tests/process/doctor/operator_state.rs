@@ -1,5 +1,7 @@
 //! Tests what `doctor` finds out about an operator that the chart has installed.
 
+mod lifecycle;
+
 use std::collections::BTreeMap;
 use std::process::Command;
 

@@ -1,7 +1,9 @@
 //! The settings and the state of an installed operator.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 
+use chrono::TimeDelta;
 use ipam_accounting::Time;
 use ipam_accounting::schedule::GracePeriods;
 
@@ -40,6 +42,8 @@ pub struct OperatorState {
     pub idle_leader: Option<IdleLeader>,
     /// Leaks that the leader should have released long ago, as far as it was asked.
     pub overdue: Vec<Overdue>,
+    /// The time since the leader first saw each leak, as far as it was asked.
+    pub leak_ages: BTreeMap<IpAddr, TimeDelta>,
 }
 
 /// A leader that has done all that it can for now.

@@ -184,8 +184,11 @@ impl<'a> Plan<'a> {
         let text = Remedy::Leaked.text();
         let text = format!("{} ({})", text.instruction, text.name);
         let first = self.forecast.release_of(text, &leaks, commands.next()?);
+        let is_permitted = first.command.is_some();
         let mut steps = vec![first];
-        steps.extend(commands.map(|command| Step::run("release the next ones", command)));
+        if is_permitted {
+            steps.extend(commands.map(|command| Step::run("release the next ones", command)));
+        }
         Some(Stage::of("", &steps, ""))
     }
 
@@ -202,6 +205,11 @@ impl<'a> Plan<'a> {
             return None;
         }
         let text = remedy.text();
+        if remedy == Remedy::Unknown && self.input.facts.has_hidden_pods {
+            let guard = self.input.facts.release_guard();
+            let refusal = guard.before_release(Step::say(text.instruction));
+            return Some(Stage::of("", &[refusal], ""));
+        }
         let mut description = format!("{} ({}).", text.instruction, text.name);
         let is_edit = matches!(
             remedy,
@@ -217,6 +225,11 @@ impl<'a> Plan<'a> {
         }
         if matches!(remedy, Remedy::Restart | Remedy::TemplateAnnotation) {
             description += &format!(" Check first that {}.", crate::rollout::STRATEGY);
+            let mut workloads = self.residents_with(remedy).flat_map(|r| &r.workload);
+            if workloads.any(|workload| workload.is("apps", "StatefulSet")) {
+                description += " Check also that each StatefulSet can spare a pod, because it \
+                                stops each pod before it starts the replacement.";
+            }
         }
         if remedy == Remedy::Tunnel
             && let Some(nodes) = self.nodes_that_stall_calico()

@@ -84,7 +84,7 @@ impl Planner<'_> {
         }
         let blocks = emptied_blocks(self.facts.cache, &of_deleted_nodes);
         let is_enough = self.would_suffice(sides, &of_deleted_nodes, blocks);
-        if is_enough {
+        if is_enough && !self.facts.release_guard().forbids_releases() {
             let text = "release the blocks of the deleted nodes, which are empty then";
             self.plan.steps.push(Step::see(text, runbooks::KEPT_BLOCKS));
         }

@@ -71,8 +71,8 @@ impl Stage<'_> {
     }
 
     /// Returns the steps that a release needs first, followed by the release.
-    pub(super) fn ending_with(&self, release: Step) -> Vec<Step> {
-        [self.steps.clone(), vec![release]].concat()
+    pub(super) fn ending_with(&self, release: Vec<Step>) -> Vec<Step> {
+        [self.steps.clone(), release].concat()
     }
 
     /// Returns its steps. `achieves` is a clause that follows "this".
@@ -80,9 +80,9 @@ impl Stage<'_> {
         if let Measure::FreeBlocks(blocks) = &self.measure {
             let blocks = quantity(blocks.len(), "empty block", "empty blocks");
             let text = format!("release the {blocks} of deleted nodes");
-            return self.ending_with(
+            return self.ending_with(vec![
                 Step::run(text, changes::release_empty_blocks()).with_effect(achieves),
-            );
+            ]);
         }
         let mut naming = self.naming.clone();
         let Some(last) = naming.last_mut() else {

@@ -55,14 +55,15 @@ pub(super) fn wait_for_cooldown(seconds: u32) -> Step {
     ))
 }
 
-/// Returns the step that releases so many leaks. `achieves` is a clause that follows "this".
+/// Returns the steps that release so many leaks, with a permit first if the circuit breaker is
+/// engaged. `achieves` is a clause that follows "this".
 pub(super) fn release_leaks(
     forecast: &Forecast<'_>,
     count: usize,
     cooldown_seconds: u32,
     achieves: &str,
-) -> Step {
-    let text = match count {
+) -> Vec<Step> {
+    let mut text = match count {
         1 => "release the leak".into(),
         count => format!("release the {count} leaks"),
     };
@@ -70,9 +71,16 @@ pub(super) fn release_leaks(
         0 => achieves.into(),
         seconds => format!("{achieves} after a cooldown of {seconds} s"),
     };
-    forecast
-        .release(text, Forecast::release_all())
-        .with_effect(effect)
+    let permit = forecast.permit_if_engaged();
+    if permit.is_some() {
+        text = format!("if the pods cannot wait for that, {text} yourself");
+    }
+    let mut release = forecast.release(text, Forecast::release_all());
+    // Without a command, the step only says why nothing may be released.
+    if release.command.is_some() {
+        release.effect = Some(effect);
+    }
+    permit.into_iter().chain([release]).collect()
 }
 
 /// Returns the step for so many addresses whose pods a dump lacks.

@@ -1,0 +1,32 @@
+//! The permit for the releases that the circuit breaker holds back.
+//!
+//! A permit comes before a release with `ipamctl`. After such a release, the circuit breaker still
+//! counts the earlier releases of the operator, so the next single leak can engage it again.
+
+use ipam_accounting::plural::quantity;
+use ipam_inspect::brake::proposed_values;
+
+use super::Forecast;
+use crate::{Step, runbooks};
+
+impl Forecast<'_> {
+    /// Returns the step that permits the releases; `None` if the circuit breaker holds none back,
+    /// or if no release may be suggested.
+    pub(super) fn permit(&self) -> Option<Step> {
+        let counted = self.breaker?;
+        if self.guard.forbids_releases() {
+            return None;
+        }
+        let leaks = quantity(counted.due, "leak", "leaks");
+        let values = proposed_values(counted.due, self.now);
+        let text =
+            format!("permit the operator to release {leaks}, with the chart values {values}");
+        Some(Step::see(text, runbooks::PERMIT).after_checking(self.breaker_condition(counted)))
+    }
+
+    /// Does the same only if the leader has reported that its circuit breaker is engaged.
+    pub(crate) fn permit_if_engaged(&self) -> Option<Step> {
+        self.operator.state()?.breaker.engaged?;
+        self.permit()
+    }
+}
