@@ -255,9 +255,11 @@ mod tests {
         assert_eq!(line(None, Area::Leaks), "2 addresses are unused");
         assert_eq!(line(None, Area::Pods), NONE);
         assert_eq!(line(Some("0 free"), Area::Pools), "0 free");
-        assert_eq!(
-            line(Some("3 nodes"), Area::Nodes),
-            "3 nodes; a is down; b is down; and more"
+        let nodes = line(Some("3 nodes"), Area::Nodes);
+        assert!(
+            nodes.starts_with("3 nodes; a is down; b is down; "),
+            "{nodes}"
         );
+        assert!(!nodes.contains("c is down"), "{nodes}");
     }
 }

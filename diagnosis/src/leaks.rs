@@ -511,10 +511,13 @@ mod tests {
             };
             why_breaker_holds(counted, &OperatorPresence::Absent)
         };
-        assert!(why(150, 182, 0).starts_with("150 of 182 addresses look leaked"));
-        let after_releases = why(1, 33, 150);
-        assert!(after_releases.contains("1 of 33 addresses, and 150 that"));
-        assert!(after_releases.ends_with("in the last 60 min"));
-        assert_eq!(why(1, 33, 0), "the circuit breaker is still engaged");
+        let numbers = |text: String| -> Vec<u32> {
+            text.split(|c: char| !c.is_ascii_digit())
+                .filter_map(|word| word.parse().ok())
+                .collect()
+        };
+        assert_eq!(numbers(why(150, 182, 0)), [150, 182]);
+        assert_eq!(numbers(why(1, 33, 150)), [1, 33, 150, 60]);
+        assert_eq!(numbers(why(1, 33, 0)), [0; 0]);
     }
 }

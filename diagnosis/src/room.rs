@@ -27,6 +27,8 @@ use crate::{
     Affected, Area, Command, Facts, Forecast, Lock, Problem, ProblemKind, Severity, Step, runbooks,
 };
 
+#[cfg(test)]
+pub(crate) use self::remedy::Achievement;
 pub(crate) use self::remedy::{Growth, Side, require_strict_affinity};
 pub(crate) use self::shortage::{Key, Lack, Shortage, Usage};
 

@@ -19,7 +19,7 @@ use ipnet::IpNet;
 
 use self::measure::{Draft, Measure, Stage};
 use self::unused::{Unused, may_be_leaked};
-use self::wording::Achievement;
+
 use super::outcome::{Outcome, has_room_in_other_family};
 use super::shortage::Usage;
 use super::{Key, Lack, Shortage};
@@ -29,6 +29,7 @@ use crate::{Facts, Forecast, Step};
 pub(crate) use self::fixed::require_strict_affinity;
 pub(crate) use self::growth::Growth;
 pub(super) use self::unused::DesertedBlocks;
+pub(crate) use self::wording::Achievement;
 
 /// What to do about a shortage.
 #[derive(Clone, Debug, Default)]

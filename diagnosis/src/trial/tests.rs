@@ -207,9 +207,9 @@ trait Tried {
         self.with_facts(|facts| test(Trial::new(&facts).expect("has a copy")))
     }
 
-    /// Returns the steps of a change, or the text of its refusal.
-    fn take(&self, change: Change) -> Result<Vec<Step>, String> {
-        self.with_trial(|mut trial| trial.take(change).map_err(|refusal| refusal.to_string()))
+    /// Returns the steps of a change, or the harm for which it is refused.
+    fn take(&self, change: Change) -> Result<Vec<Step>, Harm> {
+        self.with_trial(|mut trial| trial.take(change).map_err(|refusal| refusal.harm))
     }
 
     /// Returns the steps of the first problem.

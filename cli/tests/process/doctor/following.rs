@@ -16,6 +16,8 @@ use ipam_tests::say;
 use serde_json::json;
 
 use self::stage::{DEPLOYMENTS, Plane, STATEFUL_SETS, Stage, USERS_RANGE, template};
+use crate::support::cluster::text;
+use crate::support::wording::wording;
 
 /// Stages an incident, follows the advice, and checks the result.
 type Incident = for<'a> fn(&'a Stage<'a>) -> LocalBoxFuture<'a, ()>;
@@ -45,9 +47,7 @@ async fn leaks_without_operator(stage: &Stage<'_>) {
     stage.begin(SMALL).await;
     let leaks = stage.leak(12).await;
     stage.deploy_waiting("web", 3, template()).await;
-    stage
-        .follow_the_advice(&["3 pods", "12 leak"], &leaks)
-        .await;
+    stage.follow_the_advice("pool-full", 3, &leaks).await;
 }
 
 /// The operator has one of the addresses.
@@ -56,7 +56,8 @@ async fn leaks_in_audit_mode(stage: &Stage<'_>) {
     let leaks = stage.leak(11).await;
     stage.install(&[]).await;
     stage.deploy_waiting("web", 3, template()).await;
-    stage.follow_the_advice(&["3 pods", "audit"], &leaks).await;
+    let found = stage.follow_the_advice("pool-full", 3, &leaks).await;
+    wording!().add(text(&found.problems()[0]["evidence"][0]));
 }
 
 /// The first installation on a cluster in which 11 of the 14 addresses of pods are leaked.
@@ -71,15 +72,15 @@ async fn leaks_behind_the_breaker(stage: &Stage<'_>) {
     stage.install(&values).await;
     stage.until_the_breaker_engages().await;
     stage.deploy_waiting("web", 3, template()).await;
-    let causes = ["3 pods", "circuit breaker"];
-    stage.follow_the_advice(&causes, &leaks).await;
+    let found = stage.follow_the_advice("pool-full", 3, &leaks).await;
+    wording!().add(text(&found.problems()[0]["evidence"][0]));
 }
 
 async fn full_pool(stage: &Stage<'_>) {
     stage.begin(SMALL).await;
     stage.deploy_running("cart", 12, template()).await;
     stage.deploy_waiting("web", 3, template()).await;
-    stage.follow_the_advice(&["3 pods", "full"], &[]).await;
+    stage.follow_the_advice("pool-full", 3, &[]).await;
 }
 
 /// The first node has filled its block, and may not borrow the free addresses of the second.
@@ -88,8 +89,7 @@ async fn strict_affinity(stage: &Stage<'_>) {
     stage.begin(SMALL).await;
     stage.deploy_running("cart", 5, stage.on_first_node()).await;
     stage.deploy_waiting("web", 3, stage.on_first_node()).await;
-    let causes = ["3 pods", "strict affinity"];
-    stage.follow_the_advice(&causes, &[]).await;
+    stage.follow_the_advice("strict-affinity", 3, &[]).await;
 }
 
 /// The waiting pods need two further blocks, and the pool has more than a hundred.
@@ -99,7 +99,7 @@ async fn block_limit(stage: &Stage<'_>) {
     stage.begin(LARGE).await;
     stage.deploy_running("cart", 5, stage.on_first_node()).await;
     stage.deploy_waiting("web", 10, stage.on_first_node()).await;
-    stage.follow_the_advice(&["10 pods", "limit"], &[]).await;
+    stage.follow_the_advice("block-limit", 10, &[]).await;
 }
 
 /// The only pool was deleted while pods use it, and the user still knows its range.
@@ -107,14 +107,14 @@ async fn no_pool(stage: &Stage<'_>) {
     stage.begin(&format!("{USERS_RANGE}@29")).await;
     stage.delete_the_pool().await;
     stage.deploy_waiting("web", 3, template()).await;
-    stage.follow_the_advice(&["3 pods", "pool"], &[]).await;
+    stage.follow_the_advice("no-pool", 3, &[]).await;
 }
 
 async fn forgotten_lock(stage: &Stage<'_>) {
     stage.begin(LARGE).await;
     stage.user.run("ipamctl lock --context test").await;
     stage.deploy_waiting("web", 3, template()).await;
-    stage.follow_the_advice(&["3 pods", "locked"], &[]).await;
+    stage.follow_the_advice("locked", 3, &[]).await;
 }
 
 async fn misnamed_pool(stage: &Stage<'_>) {
@@ -123,8 +123,10 @@ async fn misnamed_pool(stage: &Stage<'_>) {
     let names = annotated("ipv4pools", &json!([user::MISTYPED]).to_string());
     stage.cluster.send(Method::PATCH, &path, names).await;
     stage.deploy_waiting("web", 3, template()).await;
-    let causes = ["3 pods", user::MISTYPED];
-    stage.follow_the_advice(&causes, &[]).await;
+    stage
+        .follow_the_advice("pool-named-wrongly", 3, &[])
+        .await
+        .mentions(&[user::MISTYPED]);
 }
 
 /// After a power cut, the old sandbox of a pod holds the address that the pod asks for. The pod
@@ -138,7 +140,10 @@ async fn fixed(stage: &Stage<'_>, plural: &str) {
     stage.until_running("fixed", 1).await;
     stage.cut_the_power("fixed").await;
     let leak = ip.parse().expect("an address");
-    stage.follow_the_advice(&[&ip, "sandbox"], &[leak]).await;
+    stage
+        .follow_the_advice("old-sandbox", 1, &[leak])
+        .await
+        .mentions(&[&ip]);
 }
 
 /// Pods start and end all the time, and nodes join: first without an operator, then with one that

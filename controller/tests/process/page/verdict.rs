@@ -28,13 +28,20 @@ fn assert_has(html: &str, parts: &[&str]) {
     }
 }
 
+/// Compares verdicts with the golden file of this name, which alone checks their sentences.
+fn assert_worded(name: &str, verdicts: &[String]) {
+    let path = format!("controller/tests/golden/verdict-{name}.html");
+    ipam_tests::golden::golden([(path, verdicts.join("\n").replace("><", ">\n<") + "\n")]);
+}
+
 #[test]
 fn a_cluster_is_healthy_only_once_it_has_been_audited() {
     let before = verdict_after(HEALTHY);
-    assert_has(&before, &["verdict incomplete", "not checked: conflicts"]);
+    assert_has(&before, &["verdict incomplete"]);
     let after = verdict_after(&format!("{HEALTHY}audit"));
-    assert_has(&after, &["verdict healthy", "<h1>IPAM is healthy.</h1>"]);
+    assert_has(&after, &["verdict healthy"]);
     assert!(!after.contains("<pre>"), "nothing is to be done: {after}");
+    assert_worded("healthy", &[before, after]);
 }
 
 #[test]
@@ -64,31 +71,33 @@ fn errors_of_an_audit_make_the_verdict_and_their_tile_red() {
 
 #[test]
 fn an_address_in_use_without_an_allocation_is_shown_without_another_audit() {
+    let mut verdicts = Vec::new();
     for audit in ["", "audit\n"] {
         let lost = format!("{HEALTHY}{audit}pod ns/lost on a ips 10.0.0.5\nnotice\n");
         assert!(!verdict_after(&lost).contains("ns/lost"));
         let verdict = verdict_after(&format!("{lost}wait 20s\nnotice"));
         let adopt = "<pre>ipamctl adopt</pre>";
         assert_has(&verdict, &["verdict unhealthy", "ns/lost", adopt]);
-        assert!(!verdict.contains("adopts by itself"), "{verdict}");
-        let verdict = verdict_after(&format!("{lost}wait 20s\nnotice\nadopt yes"));
-        assert_has(&verdict, &["adopts by itself", adopt]);
+        let adopting = verdict_after(&format!("{lost}wait 20s\nnotice\nadopt yes"));
+        assert_has(&adopting, &[adopt]);
+        verdicts.extend([verdict, adopting]);
     }
+    assert_worded("unallocated", &verdicts);
 }
 
 #[test]
 fn leaks_need_a_person_only_if_the_operator_keeps_them() {
     let leak = format!("{HEALTHY}block 10.0.0.0/26 a .0=g:ns/web@a .1=h:ns/gone@a\nhandles\nstep");
     let enforcing = verdict_after(&format!("{leak}\naudit"));
-    assert_has(&enforcing, &["verdict healthy", "1 address is leaked"]);
+    assert_has(&enforcing, &["verdict healthy"]);
     let release = "<pre>ipamctl release --all-leaked</pre>";
-    for (setting, reason) in [
-        ("mode audit", "audit mode"),
-        ("brake 0.1 1 1h", "circuit breaker"),
-    ] {
+    let mut verdicts = vec![enforcing];
+    for setting in ["mode audit", "brake 0.1 1 1h"] {
         let kept = verdict_after(&format!("{setting}\n{leak}\naudit"));
-        assert_has(&kept, &["verdict unhealthy", reason, release]);
+        assert_has(&kept, &["verdict unhealthy", release]);
+        verdicts.push(kept);
     }
+    assert_worded("leaks", &verdicts);
 }
 
 #[test]

@@ -8,7 +8,7 @@ use crate::{Command, Forecast, Step};
 
 /// What a measure has achieved in the simulation.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Achievement {
+pub(crate) enum Achievement {
     /// A deleted pool exists again. Its size is unknown, so the simulation cannot tell more.
     RestoresPool,
     /// So many of the waiting pods start.
@@ -25,7 +25,7 @@ pub(super) enum Achievement {
 
 impl Achievement {
     /// Returns a clause that follows "this". `is_sure` is false if the addresses were only counted.
-    pub(super) fn clause(self, is_sure: bool) -> String {
+    pub(crate) fn clause(self, is_sure: bool) -> String {
         let starts = if is_sure { "starts" } else { "should start" };
         let makes = if is_sure { "makes" } else { "should make" };
         match self {

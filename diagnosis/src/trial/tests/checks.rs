@@ -1,6 +1,39 @@
 //! Which changes a trial refuses, and which steps it puts before them.
 
 use super::*;
+use crate::room::Achievement;
+
+/// Returns the nodes whose pods would lose their last free address.
+#[track_caller]
+fn losing_nodes(harm: &Harm) -> Vec<&str> {
+    let Harm::LastRoom(losers) = harm else {
+        panic!("{harm:?}");
+    };
+    let mut nodes: Vec<&str> = losers
+        .iter()
+        .map(|loser| loser.shortfall.node.as_str())
+        .collect();
+    nodes.sort_unstable();
+    nodes.dedup();
+    nodes
+}
+
+/// Returns the ranges that a step reserves; `None` for another step.
+fn reserved_by(step: &Step) -> Option<Value> {
+    let object: Value = serde_json::from_str(step.command.as_ref()?.input.as_ref()?).ok()?;
+    object["spec"].get("reservedCIDRs").cloned()
+}
+
+/// Asserts that a step releases the leaks, and expects one of two waiting pods to start.
+#[track_caller]
+fn assert_release_starts_one_of_two(step: &Step) {
+    assert_eq!(step.command, Some(crate::Forecast::release_all()));
+    let achievement = Achievement::StartsPods {
+        started: 1,
+        waiting: 2,
+    };
+    assert_eq!(step.effect, Some(achievement.clause(false)));
+}
 
 fn enable(pool: &str) -> Change {
     Change::Enable(pool.into())
@@ -26,17 +59,15 @@ fn the_last_free_address_is_reserved_only_if_it_is_in_use() {
         .pool("p", "10.0.0.0/29")
         .first_block(7)
         .running(7);
-    assert_eq!(
-        cluster.take(reserve("10.0.0.7/32")).expect_err("refused"),
-        "reserving 10.0.0.7/32 is not safe, because it would take the last room from pods on a; \
-         first add a pool that these pods can use"
-    );
-    let steps = cluster
-        .node_at("b", "10.0.0.7")
-        .take(reserve("10.0.0.7/32"));
-    let text = &steps.expect("advised")[0].text;
-    let cost = "although that would take the last room from pods on a";
-    assert!(text.contains(cost), "{text}");
+    let harm = cluster.take(reserve("10.0.0.7/32")).expect_err("refused");
+    assert_eq!(losing_nodes(&harm), ["a"]);
+    let in_use = cluster.node_at("b", "10.0.0.7");
+    let cost = in_use
+        .with_trial(|trial| trial.harm_of(&reserve("10.0.0.7/32")))
+        .expect("a cost");
+    assert_eq!(losing_nodes(&cost), ["a", "b"]);
+    let text = &in_use.take(reserve("10.0.0.7/32")).expect("advised")[0].text;
+    assert!(text.contains(&cost.to_string()), "{text}");
 }
 
 #[test]
@@ -47,8 +78,11 @@ fn an_adoption_names_the_nodes_that_lose_their_last_block() {
         .pod_at("10.0.0.1")
         .finding(kind, ("IP", "10.0.0.1"), None);
     let text = &lost.advice()[0].text;
-    let cost = "although that would take the last room from pods on b";
-    assert!(text.ends_with(cost), "{text}");
+    let cost = lost
+        .with_trial(|trial| trial.cost_of_adoption())
+        .expect("a cost");
+    assert_eq!(losing_nodes(&cost), ["b"]);
+    assert!(text.contains(&cost.to_string()), "{text}");
 }
 
 #[test]
@@ -77,8 +111,8 @@ fn no_pool_is_taken_from_the_only_pods_that_use_it() {
         ("pod, against the configuration", by_pod(by_config("other"))),
         ("namespace", selected.reserve("10.0.0.0/24")),
     ] {
-        let refusal = cluster.take(reserve("10.1.0.0/24")).expect_err(user);
-        assert!(refusal.contains("last room from pods on a"), "{refusal}");
+        let harm = cluster.take(reserve("10.1.0.0/24")).expect_err(user);
+        assert_eq!(losing_nodes(&harm), ["a"], "{user}");
     }
 }
 
@@ -118,10 +152,7 @@ fn a_pool_before_a_change_also_has_blocks_for_those_who_wait() {
     ] {
         let steps = reserve_all_zones(&cluster).expect("advised");
         let step = steps[0].instruction();
-        assert!(
-            step.contains(&format!("{size} or larger")),
-            "{size}: {step}"
-        );
+        assert!(step.contains(size), "{size}: {step}");
     }
 }
 
@@ -154,8 +185,11 @@ fn no_pool_is_opened_over_an_enabled_one() {
         Change::Reopen("old".into()),
         add("10.0.0.128/26"),
     ] {
-        let refusal = cluster.take(change.clone()).expect_err("refused");
-        assert!(refusal.contains("would overlap pool wide"), "{refusal}");
+        let harm = cluster.take(change.clone()).expect_err("refused");
+        assert!(
+            matches!(&harm, Harm::OverlapsPool(pool) if pool == "wide"),
+            "{harm:?}"
+        );
         assert!(cluster.clone().disabled().take(change).is_ok());
     }
 }
@@ -241,8 +275,7 @@ fn a_setting_needs_a_reservation_only_in_pools_that_pods_use() {
     ] {
         let cluster = cluster.node_at("b", "10.0.0.99");
         let steps = cluster.take(Change::Configure(Setting::PermitNewBlocks));
-        let first = &steps.expect("advised")[0].text;
-        let reserves = first == "create an IPReservation for 10.0.0.99/32";
+        let reserves = reserved_by(&steps.expect("advised")[0]) == Some(json!(["10.0.0.99/32"]));
         assert_eq!(reserves, is_reserved, "{:?}", cluster.0);
     }
 }
@@ -269,10 +302,7 @@ fn a_release_counts_once_if_the_room_is_only_counted() {
         facts.requests = None;
         diagnose(&facts).problems.remove(0).steps
     });
-    assert_eq!(
-        steps[0].instruction(),
-        "release the leak. This should start 1 of the 2 pods"
-    );
+    assert_release_starts_one_of_two(&steps[0]);
 }
 
 #[test]
@@ -287,11 +317,8 @@ fn the_leaked_address_of_a_node_is_reserved_also_if_the_room_is_only_counted() {
         facts.requests = None;
         diagnose(&facts).problems.remove(0).steps
     });
-    assert_eq!(steps[0].text, "create an IPReservation for 10.0.0.7/32");
-    assert_eq!(
-        steps[1].instruction(),
-        "release the 2 leaks. This should start 1 of the 2 pods"
-    );
+    assert_eq!(reserved_by(&steps[0]), Some(json!(["10.0.0.7/32"])));
+    assert_release_starts_one_of_two(&steps[1]);
 }
 
 #[test]

@@ -25,30 +25,43 @@ fn managed() -> Cluster {
 #[test]
 fn a_pool_without_a_model_replaces_a_deleted_or_disabled_one_that_is_in_use() {
     let pool = || one_node().pool("p", "10.0.0.0/24");
-    let unrelated = "#adding-a-pool): `ipamctl simulate --add-pool ipv4-1=CIDR`";
-    let deleted = "which contained 10.5.0.7/32; add its block size with --block-size, and any \
-                   nodeSelector with --pool-selector: `ipamctl simulate --add-pool ipv4-1=CIDR`";
-    for (cluster, end) in [
-        (pool().first_block(1).running(1), unrelated),
-        (pool().disabled(), unrelated),
-        (pool().disabled().first_block(0), "--add-pool p-2=CIDR`"),
-        (pool().pod_at("10.5.0.7"), deleted),
+    let unrelated = [
+        "#adding-a-pool",
+        "`ipamctl simulate --add-pool ipv4-1=CIDR`",
+    ];
+    let deleted = [
+        "10.5.0.7/32",
+        "--block-size",
+        "--pool-selector",
+        "`ipamctl simulate --add-pool ipv4-1=CIDR`",
+    ];
+    for (cluster, identifiers) in [
+        (pool().first_block(1).running(1), &unrelated[..]),
+        (pool().disabled(), &unrelated),
+        (pool().disabled().first_block(0), &["--add-pool p-2=CIDR`"]),
+        (pool().pod_at("10.5.0.7"), &deleted),
     ] {
         let step = step_for_pool_like(&cluster, &[]);
-        assert!(step.ends_with(end), "{end}: {step}");
+        for identifier in identifiers {
+            assert!(step.contains(identifier), "{identifier}: {step}");
+        }
     }
 }
 
 #[test]
 fn only_a_pool_for_load_balancers_alone_lies_outside_the_cluster_cidr() {
-    for (uses, place) in [
-        (json!(["LoadBalancer"]), "routed to the cluster"),
-        (json!(["LoadBalancer", "Workload"]), "cluster CIDR"),
-        (json!(["Tunnel"]), "cluster CIDR"),
+    for (uses, is_in_cluster_cidr) in [
+        (json!(["LoadBalancer"]), false),
+        (json!(["LoadBalancer", "Workload"]), true),
+        (json!(["Tunnel"]), true),
     ] {
         let cluster = one_node().pool("p", "10.0.0.0/24");
         let step = step_for_pool_like(&cluster.spec(json!({"allowedUses": uses})), &["p".into()]);
-        assert!(step.contains(place), "{uses}: {step}");
+        assert_eq!(
+            step.contains("kube-proxy"),
+            is_in_cluster_cidr,
+            "{uses}: {step}"
+        );
     }
 }
 
@@ -64,13 +77,20 @@ fn a_pool_like_one_of_the_tigera_operator_does_not_go_into_the_installation() {
 #[test]
 fn a_person_checks_a_chosen_range_and_the_settings_that_have_no_model() {
     let cluster = one_node().pool("p", "10.0.0.0/24").pod_at("10.0.0.1");
-    let range = "nothing outside the cluster and no Service that was not read uses 10.1.0.0/24, \
-                 and that it lies within kube-proxy's cluster CIDR (to widen that, see \
-                 docs/runbooks.md#adding-a-pool)";
-    let first = |name| creation(&cluster, name, "10.1.0.0/24").joined_conditions();
-    assert_eq!(first("p-2").as_deref(), Some(range));
-    let both = format!("it needs the encapsulation and NAT of the other pools, and that {range}");
-    assert_eq!(first("other"), Some(both));
+    let conditions = |name| creation(&cluster, name, "10.1.0.0/24").conditions;
+    let of_range = conditions("p-2");
+    let [is_unused, place] = &of_range[..] else {
+        panic!("{of_range:?}");
+    };
+    // The Services were not read.
+    assert!(
+        is_unused.contains("10.1.0.0/24") && is_unused.contains("Service"),
+        "{is_unused}"
+    );
+    assert!(place.contains(crate::runbooks::ADD_POOL), "{place}");
+    let without_model = conditions("other");
+    assert!(without_model[0].contains("NAT"), "{without_model:?}");
+    assert_eq!(without_model[1..], of_range);
 }
 
 #[test]
@@ -99,7 +119,7 @@ fn a_new_pool_has_the_encapsulation_of_the_pool_for_pods_or_else_no_command() {
     ] {
         let step = creation(&cluster, "new", cidr);
         assert!(
-            step.command.is_none() && step.text.contains("original manifest"),
+            step.command.is_none() && step.text.contains(crate::runbooks::LOST_POOL),
             "{step:?}"
         );
     }
@@ -132,7 +152,6 @@ fn only_a_setting_that_ends_borrowing_warns_of_future_nodes() {
         (lax().strict(), Setting::StrictAffinity(false), false),
     ] {
         let steps = cluster.take(Change::Configure(setting)).expect("advised");
-        let step = steps[0].instruction();
-        assert_eq!(step.contains("each future node"), warns, "{step}");
+        assert_eq!(steps[0].conditions.len(), usize::from(warns), "{steps:?}");
     }
 }

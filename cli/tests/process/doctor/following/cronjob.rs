@@ -12,8 +12,11 @@ use serde_json::{Value, json};
 use super::LARGE;
 use super::stage::Plane;
 use crate::support::cluster::text;
+use crate::support::diagnosed::Diagnosed;
+use crate::support::printed::Printed;
 use crate::support::roles::{CRONJOB, OPERATOR_ROLE, ROLES, administer, kubeconfig_of, kubectl};
 use crate::support::shell::{ipamctl, repo, result, words};
+use crate::support::wording::wording;
 
 const RBAC: &str = "/apis/rbac.authorization.k8s.io/v1";
 
@@ -122,24 +125,39 @@ impl<'a> Monitor<'a> {
         (words(&(stdout + &stderr)), status)
     }
 
-    /// Runs the Job, and asserts its exit status and a part of its log. Returns the log.
+    /// Runs the Job, and asserts its exit status and the status of the operator's line. Returns that
+    /// line and the line of the leaks.
     #[track_caller]
-    fn assert_job(&self, status: i32, part: &str) -> String {
+    fn assert_job(&self, status: i32, operator: &str) -> Printed {
         let job = job();
         let args = job["template"]["spec"]["containers"][0]["args"].as_array();
-        let (log, found) = self.run(&Vec::from_iter(args.expect("a list").iter().map(text)));
+        let mut args: Vec<&str> = args.expect("a list").iter().map(text).collect();
+        let (log, found) = self.run(&args);
         assert_eq!(found, Some(status), "{log}");
-        assert!(log.contains(part), "no {part}: {log}");
-        log
+        args.extend(["-o", "json"]);
+        let done = ipamctl(&args).env("KUBECONFIG", &self.kubeconfig).output();
+        let (json, ..) = result(&done.expect("runs"));
+        let list: Value = serde_json::from_str(&json).expect("JSON");
+        let found = Diagnosed {
+            item: list["items"][0].clone(),
+            status,
+        };
+        assert_eq!(found.area("operator"), operator, "{log}");
+        Printed(format!(
+            "operator: {}\nleaks: {}",
+            found.figures("operator"),
+            found.figures("leaks")
+        ))
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs tests/tools"]
 async fn the_cronjob_passes_only_while_the_operator_is_seen_to_work() {
+    let wording = wording!();
     const FORWARD: &str = "create pods --subresource=portforward -n ipam-system";
     const LEASES: &str = "get leases -n ipam-system";
-    const PROMISE: &str = "the operator will release 2";
+
     let plane = Plane::start().await;
     let stage = plane.clear_stage("cronjob", 1).await;
     let cluster = stage.cluster;
@@ -149,7 +167,7 @@ async fn the_cronjob_passes_only_while_the_operator_is_seen_to_work() {
     let monitor = Monitor::apply(cluster).await;
     monitor.until_it_may(FORWARD, true).await;
     monitor.until_it_may(LEASES, true).await;
-    monitor.assert_job(0, "IPAM is healthy. Pools");
+    monitor.assert_job(0, "ok");
     let (said, status) = monitor.run(&["status"]);
     assert_eq!(status, Some(0), "{said}");
     let logs = "get pods --subresource=log -n ipam-system";
@@ -167,27 +185,26 @@ async fn the_cronjob_passes_only_while_the_operator_is_seen_to_work() {
     let operator_role = "namespaces/ipam-system/roles/ipamctl-operator";
     monitor.withdraw(operator_role, "pods/portforward").await;
     monitor.until_it_may(FORWARD, false).await;
-    monitor.assert_job(0, "Not checked: operator");
+    monitor.assert_job(0, "not-checked");
     monitor
         .withdraw("clusterroles/ipamctl-read", "leases")
         .await;
     monitor.until_it_may(LEASES, false).await;
-    monitor.assert_job(2, "its Lease cannot be read");
+    monitor.assert_job(2, "not-checked").worded(&wording);
     apply(&*cluster.plane.read().await, ROLES);
     monitor.until_it_may(LEASES, true).await;
     stage.leak(2).await;
-    let log = monitor.assert_job(2, "but not checked: operator");
-    assert!(!log.contains(PROMISE), "{log}");
+    monitor.assert_job(2, "not-checked").worded(&wording);
     apply(&*cluster.plane.read().await, OPERATOR_ROLE);
     monitor.until_it_may(FORWARD, true).await;
-    monitor.assert_job(0, PROMISE);
+    monitor.assert_job(0, "ok").worded(&wording);
 
     cluster.uninstall().await;
     let tight = "config.brake.minAddresses=1,config.brake.maxShare=1%";
     let hasty = "config.gc.leakGracePeriod=1s";
     stage.install(&[enforce, tight, hasty]).await;
     stage.until_the_breaker_engages().await;
-    monitor.assert_job(2, "circuit breaker engaged");
+    monitor.assert_job(2, "problem").worded(&wording);
 
     let scale = "-n ipam-system scale deployment ipam-operator --replicas=0";
     administer(&*cluster.plane.read().await, scale);
@@ -198,5 +215,5 @@ async fn the_cronjob_passes_only_while_the_operator_is_seen_to_work() {
             == 0
     };
     cluster.until("the operator has ended", has_ended).await;
-    monitor.assert_job(2, "the operator is stopped");
+    monitor.assert_job(2, "problem").worded(&wording);
 }

@@ -22,6 +22,7 @@ use ipam_tests::say;
 use serde_json::{Value, json};
 
 use super::user::{POOL, User};
+use crate::support::diagnosed::Diagnosed;
 use crate::support::kubelet;
 
 const GROUP: ApiGroup = ApiGroup::V3;
@@ -292,18 +293,23 @@ impl Stage<'_> {
         self.until_waiting(workload, 1).await;
     }
 
-    /// Runs `doctor`, which must name these causes, and then its commands. Afterwards, all pods must
-    /// run, exactly these leaks must have been released, and the cluster must be healthy.
-    pub async fn follow_the_advice(&self, causes: &[&str], leaks: &[IpAddr]) {
+    /// Runs `doctor`, whose first problem must have this kind and affect so many pods, and then its
+    /// commands. Afterwards, all pods must run, exactly these leaks must have been released, and the
+    /// cluster must be healthy. Returns the diagnosis from before the commands.
+    pub async fn follow_the_advice(
+        &self,
+        kind: &str,
+        waiting: usize,
+        leaks: &[IpAddr],
+    ) -> Diagnosed {
         let pods = self.count("", |_| true);
         let survivors = self.sandboxes("db");
         let (screen, status) = self.user.doctor().await;
         say(&screen);
         assert_eq!(status, 2);
-        let unfolded = Vec::from_iter(screen.split_whitespace()).join(" ");
-        for cause in causes {
-            assert!(unfolded.to_lowercase().contains(cause), "{cause}");
-        }
+        let found = self.user.diagnosis().await;
+        assert_eq!(found.problems()[0]["kind"], kind, "{screen}");
+        found.affects_count(waiting);
 
         self.user.follow(&screen).await;
         let run = async || self.count("", |pod| !pod.used().is_empty() && !pod.deleting) == pods;
@@ -311,6 +317,7 @@ impl Stage<'_> {
         assert_eq!(self.released(), leaks.iter().copied().collect());
         self.assert_allocated(&survivors).await;
         say(self.assert_healthy().await);
+        found
     }
 
     /// Returns the leaked addresses of this incident that were released.

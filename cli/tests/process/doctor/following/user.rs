@@ -5,6 +5,7 @@ use std::path::Path;
 use ipam_tests::terminal::{COLUMNS, Terminal, command_lines};
 use serde_json::{Value, json};
 
+use crate::support::diagnosed::Diagnosed;
 use crate::support::shell::repo;
 
 /// The name of the pool of each incident.
@@ -42,6 +43,20 @@ impl User {
         (doctor.output, doctor.status)
     }
 
+    /// Runs `doctor`, and returns its result as JSON.
+    pub async fn diagnosis(&self) -> Diagnosed {
+        let doctor = self
+            .terminal
+            .shell("ipamctl doctor --context test -o json")
+            .await;
+        let list: Value =
+            serde_json::from_str(&doctor.output).unwrap_or_else(|_| panic!("{doctor:?}"));
+        Diagnosed {
+            item: list["items"][0].clone(),
+            status: doctor.status,
+        }
+    }
+
     /// Runs the commands of a screen from top to bottom, and those that `simulate` prints.
     pub async fn follow(&self, screen: &str) {
         let mut commands = Vec::from_iter(Self::pool_from_runbook(screen));
@@ -65,11 +80,21 @@ impl User {
     /// Fills in the runbook's template, if the screen refers to it.
     fn pool_from_runbook(screen: &str) -> Option<String> {
         let unfolded = screen.replace('\n', " ");
-        let words = Vec::from_iter(unfolded.split_once("No pool shows")?.0.split_whitespace());
+        let words = Vec::from_iter(
+            unfolded
+                .split_once("#restoring-a-pool")?
+                .0
+                .split_whitespace(),
+        );
+        // The step has each setting directly before its value.
         let after = |key| {
             let at = words.iter().rposition(|word| *word == key).expect(key);
             words[at + 1].trim_matches([',', '.', '`'])
         };
+        let name = words
+            .iter()
+            .rfind(|word| word.starts_with("ipv4-"))
+            .expect("the name of the pool");
         let runbooks = std::fs::read_to_string(repo("docs/runbooks.md")).expect("exists");
         let (_, section) = runbooks
             .split_once("# Restoring a pool")
@@ -79,7 +104,7 @@ impl User {
         for line in template.lines().skip(1) {
             let (key, value) = line.split_once(':').expect("a field");
             let value = match key.trim() {
-                "name" => after("pool"),
+                "name" => name,
                 key @ ("cidr" | "blockSize" | "nodeSelector" | "disabled") => after(key),
                 "vxlanMode" | "ipipMode" => "Never",
                 "natOutgoing" => "true",
