@@ -44,7 +44,7 @@ use ipnet::IpNet;
 
 use self::users::{Protection, Subject, User};
 use crate::pending::{nodes_of_waiting_pods, pods_of};
-use crate::{Facts, Step};
+use crate::{Facts, Step, runbooks};
 
 pub(crate) use self::change::{Change, Setting};
 pub use self::check::Refusal;
@@ -215,6 +215,22 @@ impl<'a> Trial<'a> {
 
     /// Keeps a new pod from getting any address that is in use; `None` if no steps achieve that.
     pub(crate) fn protect_all(&mut self) -> Option<Vec<Step>> {
+        let facts = self.facts();
+        let findings = audit_pools(self.subject.capacity, facts.cache, facts.scope);
+        let can_assign_twice = findings.iter().any(|finding| {
+            matches!(
+                finding.kind,
+                AnyFindingKind::BlockSizeMismatch | AnyFindingKind::PoolsOverlap
+            )
+        });
+        if can_assign_twice {
+            return None;
+        }
+        self.protect_unallocated()
+    }
+
+    /// Protects the addresses that are in use without an allocation; `None` if no steps achieve that.
+    fn protect_unallocated(&mut self) -> Option<Vec<Step>> {
         let mut users = self.endangered();
         // The status of a pod that waits for a new sandbox still has the address of its last one.
         let cache = self.facts().cache;
@@ -232,12 +248,7 @@ impl<'a> Trial<'a> {
         let to_reserve = users
             .values()
             .filter(|user| !matches!(user.protection, Protection::Adoption(_)));
-        let findings = audit_pools(self.subject.capacity, cache, self.facts().scope);
-        if to_reserve.count() > MOST_RESERVED
-            || findings
-                .iter()
-                .any(|f| f.kind == AnyFindingKind::BlockSizeMismatch)
-        {
+        if to_reserve.count() > MOST_RESERVED {
             return None;
         }
         let achieves = "keeps a new pod from getting an address that is in use";
@@ -306,7 +317,11 @@ pub fn creation_steps(
         let mut trial = trial.clone();
         let mut steps = Vec::new();
         if starts_pods {
-            steps.extend(trial.protect_all().unwrap_or_default());
+            // A referral to `doctor` could loop, because its steps may begin with this pool.
+            steps = trial.protect_unallocated().unwrap_or_else(|| {
+                let text = "first adopt or reserve the addresses in use without an allocation";
+                vec![Step::see(text, runbooks::RESTORE)]
+            });
         }
         for change in changes {
             steps.extend(trial.take(change.clone())?);

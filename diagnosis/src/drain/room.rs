@@ -128,7 +128,11 @@ fn harmful_pools(
     // A pool that cannot assign addresses does no harm, and shows as a lack of room.
     findings.retain(|f| f.kind != AnyFindingKind::Basic(FindingKind::PoolUnusable));
     findings.retain(|f| f.kind != AnyFindingKind::PoolsShareBlocks);
-    findings.retain(|f| successors.iter().any(|p| p.name == f.object.name));
+    findings.retain(|f| {
+        let is_involved =
+            |pool: &Enabled| pool.name == f.object.name || f.pools.contains(&pool.name);
+        successors.iter().any(is_involved)
+    });
     findings
 }
 

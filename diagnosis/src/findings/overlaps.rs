@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use ipam::audit::contested_range;
-use ipam::pools::Enabled;
+use ipam::pools::{Enabled, Family, Use};
 use ipnet::IpNet;
 
 use super::Remedies;
@@ -19,6 +19,10 @@ fn disabling(pool: &str) -> Change {
     }
 }
 
+fn protects_blocks_from(pool: &str) -> String {
+    format!("keeps pool {pool} from creating blocks over the existing ones")
+}
+
 impl Remedies<'_> {
     /// Returns the steps that disable these pools, each of which overlaps a pool that stays.
     pub(super) fn disable_overlapping(&self, pools: &BTreeSet<&str>) -> Vec<Step> {
@@ -27,13 +31,16 @@ impl Remedies<'_> {
         };
         let mut steps = Vec::new();
         for pool in pools.iter().take(MOST_COMMANDS) {
-            // An old Tigera operator keeps a pool enabled, even if the pool is closed.
-            let is_closed = self.facts.is_closed(pool);
-            let (Ok(mut own), false) = (trial.take_with_room(disabling(pool)), is_closed) else {
+            let mut own = Vec::new();
+            if self.is_dispensable(&trial, pool) {
+                own = trial.take_with_room(disabling(pool)).unwrap_or_default();
+            }
+            if own.is_empty() {
+                steps.extend(self.reserve_blocks_of_others(&mut trial, pools));
                 let text = format!("replace pool {pool}");
                 steps.push(Step::see(text, runbooks::OVERLAPPING_POOLS));
                 return steps;
-            };
+            }
             if let Some(first) = own.first_mut() {
                 first.conditions.push(format!(
                     "no annotation or CNI configuration specifies pool {pool}, because such pods \
@@ -48,6 +55,48 @@ impl Remedies<'_> {
         steps
     }
 
+    /// Returns whether a pool can be disabled without any other change, as far as the objects show.
+    fn is_dispensable(&self, trial: &Trial<'_>, name: &str) -> bool {
+        let (own, others): (Vec<Enabled>, Vec<Enabled>) = self
+            .enabled_pools()
+            .into_iter()
+            .partition(|pool| pool.name == name);
+        let Some(own) = own.first() else {
+            return false;
+        };
+        let has_substitute = |purpose: Use| {
+            others.iter().any(|other| {
+                Family::of(other.cidr) == Family::of(own.cidr) && other.pool.allows(purpose)
+            })
+        };
+        // The simulation itself checks only that pods still get addresses.
+        let is_only_source = [Use::Tunnel, Use::LoadBalancer]
+            .into_iter()
+            .any(|purpose| own.pool.allows(purpose) && !has_substitute(purpose));
+        // An old Tigera operator keeps a pool enabled, even if the pool is closed.
+        !is_only_source && !self.facts.is_closed(name) && !trial.is_requested(own.cidr)
+    }
+
+    /// Returns the reservations that protect the blocks of the `replaced` pools from the pools that
+    /// stay.
+    fn reserve_blocks_of_others(
+        &self,
+        trial: &mut Trial<'_>,
+        replaced: &BTreeSet<&str>,
+    ) -> Vec<Step> {
+        let mut steps = Vec::new();
+        for pool in self.enabled_pools() {
+            let name = pool.name.as_str();
+            if self.overlapping_pools.contains(name)
+                && !replaced.contains(name)
+                && let Some(reservation) = self.reservation_of_other_blocks(&pool)
+            {
+                steps.extend(trial.advise(reservation, &protects_blocks_from(name)));
+            }
+        }
+        steps
+    }
+
     /// Returns the steps that keep these pools from creating blocks over blocks of another size.
     pub(super) fn avoid_other_blocks(&self, pools: &BTreeSet<&str>) -> Vec<Step> {
         let Some(mut trial) = self.trial.clone() else {
@@ -56,11 +105,10 @@ impl Remedies<'_> {
         let enabled = self.enabled_pools();
         let mut steps = Vec::new();
         for &pool in pools.iter().take(MOST_COMMANDS) {
-            let effect = format!("keeps pool {pool} from creating blocks over the existing ones");
+            let effect = protects_blocks_from(pool);
             let settings = enabled.iter().find(|enabled| enabled.name == pool);
-            if let Some(nets) = settings.and_then(|pool| self.ranges_to_give_up(pool)) {
-                let prefix = "other-blocks";
-                steps.extend(trial.advise(Change::Reserve { prefix, nets }, &effect));
+            if let Some(change) = settings.and_then(|pool| self.reservation_of_other_blocks(pool)) {
+                steps.extend(trial.advise(change, &effect));
                 continue;
             }
             // The block size of a pool cannot change.
@@ -73,9 +121,9 @@ impl Remedies<'_> {
         steps
     }
 
-    /// Returns the unreserved ranges around the blocks of another size, if these blocks have fewer
-    /// allocations than the pool's own blocks.
-    fn ranges_to_give_up(&self, pool: &Enabled) -> Option<Vec<IpNet>> {
+    /// Returns the reservation of the ranges around the blocks of another size, if these blocks have
+    /// fewer allocations than the pool's own blocks.
+    fn reservation_of_other_blocks(&self, pool: &Enabled) -> Option<Change> {
         let mut own_allocations = 0;
         let mut other_allocations = 0;
         let mut ranges = Vec::new();
@@ -92,6 +140,9 @@ impl Remedies<'_> {
         }
         let ranges = IpNet::aggregate(&ranges);
         let is_part_of_pool = !ranges.is_empty() && ranges != [pool.cidr];
-        (is_part_of_pool && other_allocations < own_allocations).then_some(ranges)
+        (is_part_of_pool && other_allocations < own_allocations).then_some(Change::Reserve {
+            prefix: "other-blocks",
+            nets: ranges,
+        })
     }
 }

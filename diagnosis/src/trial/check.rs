@@ -345,6 +345,12 @@ impl Trial<'_> {
         users.into_keys().collect()
     }
 
+    /// Returns whether an annotation or a CNI configuration that was read specifies a pool.
+    pub(crate) fn is_requested(&self, pool: IpNet) -> bool {
+        let mut named = self.subject.needs().keys().flat_map(|need| &need.named);
+        named.any(|cidr| cidr.trunc() == pool)
+    }
+
     /// Returns whether a reservation has an address before the changes.
     pub(crate) fn is_reserved(&self, ip: IpAddr) -> bool {
         self.subject.capacity.is_reserved(ip)

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use crate::support::cluster::text;
 use crate::support::diagnosed::Diagnosed;
-use crate::support::simulated::created;
+use crate::support::simulated::{created, listed};
 
 fn doctor(cluster: &Cluster) -> Diagnosed {
     Diagnosed::of(cluster, &[])
@@ -72,6 +72,34 @@ fn the_blocks_of_the_disabled_pool_are_reserved_and_the_other_pool_stays() {
     doctor(&cluster.clone().reserve("10.0.0.128/29")).needs(&[]);
     // The pool would still create its block 10.0.0.128/29.
     doctor(&cluster.reserve("10.0.0.132/30")).needs(&["block-size-mismatch"]);
+}
+
+#[test]
+fn a_pool_that_is_still_needed_stays_enabled_and_its_blocks_are_reserved() {
+    let with_blocks = |cluster: Cluster| cluster.used("10.0.0.132/30", "a", 2);
+    let requested = nested(3, small_blocks())
+        .core("Namespace", "ns")
+        .annotated("cni.projectcalico.org/ipv4pools", r#"["team"]"#);
+    let of_balancers = nested(3, small_blocks()).spec(json!({"allowedUses": ["LoadBalancer"]}));
+    for cluster in [requested, of_balancers] {
+        let found = doctor(&with_blocks(cluster));
+        let [reserve] = found.needs(&["pools-overlap"]).commands()[..] else {
+            panic!("{:#}", found.item);
+        };
+        let ranges = &created(reserve)["spec"]["reservedCIDRs"];
+        assert_eq!(*ranges, json!(["10.0.0.128/29"]));
+    }
+}
+
+#[test]
+fn drain_moves_no_pod_into_a_pool_that_overlaps_another() {
+    let cluster = nested(3, small_blocks())
+        .spec(json!({"nodeSelector": "!all()"}))
+        .pool("old", "10.1.0.0/24")
+        .used("10.1.0.0/29", "a", 1);
+    let (plan, _) = listed(Some(&cluster.complete()), "drain old --complete Pod,Node");
+    let findings = &plan["summary"]["room"]["findings"];
+    assert_eq!(findings[0]["kind"], "pools-overlap", "{plan:#}");
 }
 
 #[test]

@@ -166,7 +166,12 @@ fn assert_variety(runs: &[Run]) {
         let is_met = runs.iter().any(|run| run.log.steps.contains(&step));
         assert!(is_met, "no run has a step {step:?}");
     }
-    for kind in ["pools-overlap", "pools-share-blocks"] {
+    for kind in [
+        "pools-overlap",
+        "pools-share-blocks",
+        "sandbox-fails",
+        "waits-unexplained",
+    ] {
         let is_met = runs.iter().any(|run| run.log.problems.contains(kind));
         assert!(is_met, "no run has a problem {kind}");
     }

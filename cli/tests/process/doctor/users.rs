@@ -77,16 +77,18 @@ fn simulate_protects_an_address_before_it_enables_a_restored_pool() {
 }
 
 #[test]
-fn stuck_does_not_unlock_while_a_pool_can_assign_blocks_a_second_time() {
-    let lock = json!({"spec": {"datastoreReady": false}});
-    let cluster = roomy()
-        .change("IPPool", json!({"spec": {"blockSize": 28}}))
-        .change("ClusterInformation", lock)
-        .waiting("new", "a");
-    let (pods, _, _) = cluster.complete().run(&["stuck"]);
-    let remedy = text(&pods[0]["remedy"]);
-    let (before, _) = remedy.split_once("ipamctl unlock").expect(remedy);
-    assert!(before.contains("docs/runbooks.md"), "{remedy}");
+fn stuck_does_not_unlock_while_a_pool_can_assign_addresses_twice() {
+    let other_size = json!({"spec": {"blockSize": 28}});
+    let mismatch = roomy().change("IPPool", other_size.clone());
+    let overlap = roomy().pool("team", "10.0.0.32/27").with(other_size);
+    for cluster in [mismatch, overlap] {
+        let lock = json!({"spec": {"datastoreReady": false}});
+        let cluster = cluster.change("ClusterInformation", lock);
+        let (pods, _, _) = cluster.waiting("new", "a").complete().run(&["stuck"]);
+        let remedy = text(&pods[0]["remedy"]);
+        let (before, _) = remedy.split_once("ipamctl unlock").expect(remedy);
+        assert!(before.contains("docs/runbooks.md"), "{remedy}");
+    }
 }
 
 #[test]
@@ -102,6 +104,9 @@ fn an_address_is_protected_before_a_pool_of_the_other_family_starts_a_pod() {
         .waiting("new", "a");
     let command = "ipamctl simulate --add-pool more=CIDR";
     let commands = Simulated::of(&cluster, command, "fd00:1::/120").commands;
+    assert!(commands[0].starts_with(ADOPT), "{commands:?}");
+    let with_mismatch = cluster.clone().used("10.0.0.64/28", "a", 1);
+    let commands = Simulated::of(&with_mismatch, command, "fd00:1::/120").commands;
     assert!(commands[0].starts_with(ADOPT), "{commands:?}");
     let (pods, _, _) = cluster.complete().run(&["stuck"]);
     let first_command = text(&pods[0]["remedy"]).split('`').nth(1);

@@ -6,9 +6,11 @@ use std::net::IpAddr;
 use ipam::model::BlockKind;
 
 use super::commands::{Command, Kind};
+use super::dump::list;
 use super::faults::parts;
 use super::record::{Controller, NAMESPACE, Record};
 use super::world::{EnabledPool, Prospect, World};
+use crate::support::cluster::text;
 
 /// The ways in which advice can be wrong.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -114,8 +116,7 @@ pub fn of_command(command: &Command, before: &Moment, after: &Moment) -> Vec<Bre
         let why = format!("a new pod can now get {ip}, the address of {users}");
         breaches.push((Rule::HandsOutAddressInUse, why));
     }
-    // A step that protects addresses in use may take the last free ones.
-    if !endangered_before.is_subset(endangered_after) {
+    if only_protects(command, &before.record) {
         return breaches;
     }
     // A restarted calico-node and a rollout take their addresses at once, as any new pod would.
@@ -136,6 +137,22 @@ pub fn of_command(command: &Command, before: &Moment, after: &Moment) -> Vec<Bre
         }
     }
     breaches
+}
+
+/// Returns whether a command adopts or reserves only addresses in use. Such a command may take the
+/// last free addresses of a node.
+fn only_protects(command: &Command, record: &Record) -> bool {
+    match command {
+        Command::Adopt(_) => true,
+        Command::Create(object) if object["kind"] == "IPReservation" => {
+            let users = record.users();
+            list(&object["spec"]["reservedCIDRs"])
+                .iter()
+                .flat_map(|range| parts(text(range).parse().expect("a range"), 0))
+                .all(|host| users.contains_key(&host.addr()))
+        }
+        _ => false,
+    }
 }
 
 /// Judges what a command has done to a pool.
