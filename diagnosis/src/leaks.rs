@@ -296,7 +296,8 @@ impl<'a> Forecast<'a> {
         self.steps_with(fate, leaks, &command)
     }
 
-    fn steps_with(&self, fate: Fate, leaks: &[&Leak], command: &Command) -> Vec<Step> {
+    /// Does the same with this command, such as [`Self::release_all`] with filters.
+    pub fn steps_with(&self, fate: Fate, leaks: &[&Leak], command: &Command) -> Vec<Step> {
         let them = if leaks.len() == 1 { "it" } else { "them" };
         let release_step = |text: String| self.release_of(text, leaks, command.clone());
         let release = |remark: &str| vec![release_step(format!("release {them}{remark}"))];
@@ -308,7 +309,11 @@ impl<'a> Forecast<'a> {
                 "see what keeps each of them",
                 Command::ipamctl("check --only leaked --limit 0 -o wide"),
             )],
-            Fate::MassDeparture => vec![self.release_of_departed(command)],
+            Fate::MassDeparture => vec![self.release_of_departed(leaks, command)],
+            // A permit covers all leaks, so it is no step for a selection of them.
+            Fate::Breaker if *command != Self::release_all() => {
+                release(". To let the operator release all leaks instead, run `ipamctl doctor`")
+            }
             Fate::Breaker => match self.permit() {
                 Some(permit) => {
                     let text = format!("if you cannot set chart values, release {them} yourself");
@@ -337,17 +342,21 @@ impl<'a> Forecast<'a> {
     }
 
     /// Returns the step for leaks of a mass departure, which only a list of addresses releases.
-    fn release_of_departed(&self, command: &Command) -> Step {
+    fn release_of_departed(&self, leaks: &[&Leak], command: &Command) -> Step {
         let are_gone = "the machines are gone, and not only their Node objects";
-        if *command == Self::release_all() {
+        if command.argv.starts_with(&Self::release_all().argv) {
             let list = Step::run(
                 "list the addresses, and pass them to the command `release`",
                 Command::ipamctl("check --only departed -o name"),
             );
-            self.guard.before_release(list.after_checking(are_gone))
+            return self.guard.before_release(list.after_checking(are_gone));
+        }
+        let text = "release what the deleted node has left";
+        let release = self.release_of(text, leaks, command.clone());
+        if release.command.is_some() {
+            release.after_checking(are_gone)
         } else {
-            let release = Step::run("release what the deleted node has left", command.clone());
-            self.guard.apply(release.after_checking(are_gone))
+            release
         }
     }
 

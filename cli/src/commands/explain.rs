@@ -129,7 +129,7 @@ fn explain_addresses(
         loaded,
         limits,
         now,
-        outlook: operator.map(|o| Outlook::new(loaded, o, limits, &ips, now)),
+        outlook: operator.map(|o| Outlook::new(loaded, o, limits, target, now)),
         users: &loaded.users_of(ips.iter().copied())?,
         unallocated: &loaded.steps_by_address(&unallocated, now)?,
         target: &args.common.opt_outs.target(&args.common.source),

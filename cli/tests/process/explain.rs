@@ -271,7 +271,11 @@ fn the_operator_lists_few_addresses_of_a_shared_handle() {
 fn the_suggested_release_lists_only_the_explained_addresses() {
     let owners = [of_pod("db", "a"), of_pod("web", "a"), of_pod("web", "a")];
     let cluster = two_pools().block("10.1.0.0/29", "a", &owners).complete();
-    for (target, addresses) in [("10.1.0.1", "10.1.0.1"), ("ns/web", "10.1.0.1 10.1.0.2")] {
+    for (target, addresses) in [
+        ("10.1.0.1", "10.1.0.1"),
+        ("ns/web", "10.1.0.1 10.1.0.2"),
+        ("node/a", "--all-leaked --node a"),
+    ] {
         let (out, _) = on_dump(&cluster, &format!("explain {target}"));
         let commands: Vec<&str> = out
             .lines()

@@ -11,10 +11,10 @@ use crate::{Step, runbooks};
 
 impl Forecast<'_> {
     /// Returns the step that permits the releases; `None` if the circuit breaker holds none back,
-    /// or if no release may be suggested.
+    /// or if a permit would release nothing or must not be suggested.
     pub(super) fn permit(&self) -> Option<Step> {
         let counted = self.breaker?;
-        if self.guard.forbids_releases() {
+        if self.guard.forbids_releases() || self.has_invalid_config {
             return None;
         }
         let leaks = quantity(counted.due, "leak", "leaks");
@@ -24,9 +24,14 @@ impl Forecast<'_> {
         Some(Step::see(text, runbooks::PERMIT).after_checking(self.breaker_condition(counted)))
     }
 
-    /// Does the same only if the leader has reported that its circuit breaker is engaged.
+    /// Does the same only if the leader has reported that its circuit breaker is engaged, and if
+    /// nothing else keeps the operator from writing.
     pub(crate) fn permit_if_engaged(&self) -> Option<Step> {
-        self.operator.state()?.breaker.engaged?;
-        self.permit()
+        let state = self.operator.state()?;
+        if state.breaker.engaged.is_some() && state.writes() && !state.is_scaled_down {
+            self.permit()
+        } else {
+            None
+        }
     }
 }

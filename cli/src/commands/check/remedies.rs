@@ -123,18 +123,10 @@ impl Adviser<'_> {
             Class::Unknown => explain("see what is uncertain"),
             Class::Leaked(Fate::Kept) => explain("see what keeps it"),
             Class::Leaked(fate) => {
-                let steps = forecast.steps_for(fate, leaks).into_iter();
-                steps.map(|step| self.narrowed(step)).collect()
+                let release = self.filter.append_to(Forecast::release_all());
+                forecast.steps_with(fate, leaks, &release)
             }
         }
-    }
-
-    /// Confines a release of all leaks to those that the check has selected.
-    fn narrowed(&self, mut step: Step) -> Step {
-        if step.command == Some(Forecast::release_all()) {
-            step.command = Some(self.filter.append_to(Forecast::release_all()));
-        }
-        step
     }
 
     fn advice(&self, class: Class, steps: &[Step]) -> Arc<str> {

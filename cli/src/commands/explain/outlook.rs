@@ -1,14 +1,12 @@
 //! What will happen to a leak, from the forecast of the diagnosis.
 
-use std::collections::BTreeSet;
-use std::net::IpAddr;
-
 use chrono::TimeDelta;
 use ipam_accounting::Time;
 use ipam_accounting::inventory::AllocRef;
 use ipam_accounting::schedule::{GracePeriods, Wait};
-use ipam_diagnosis::{Fate, Forecast, Leak, OperatorPresence, Step};
+use ipam_diagnosis::{Command, Fate, Forecast, Leak, OperatorPresence, Step};
 
+use super::ExplainTarget;
 use crate::snapshot::Loaded;
 
 /// Maximum number of addresses that a suggested release lists. With more, it releases all leaks.
@@ -17,12 +15,36 @@ const MAX_LISTED: usize = 8;
 /// The future of the leaks of a cluster.
 pub(super) struct Outlook<'a> {
     forecast: Forecast<'a>,
-    /// The leaks that the user has asked about; `None` if there are too many to list.
-    explained: Option<Vec<Leak>>,
+    scope: ReleaseScope,
     /// The grace periods of the operator, or else those of the options.
     limits: GracePeriods,
     /// If several namespaces have an operator, the future under each of them.
     by_namespace: Vec<(&'a str, Self)>,
+}
+
+/// Which leaks a suggested release covers.
+enum ReleaseScope {
+    /// The explained leaks, by their addresses.
+    Listed(Vec<Leak>),
+    /// What this form of `release --all-leaked` selects, and confirms after two minutes.
+    Selected(Command),
+}
+
+impl ReleaseScope {
+    fn new(loaded: &Loaded, forecast: &Forecast<'_>, target: &ExplainTarget) -> Self {
+        if let ExplainTarget::Node(node) = target {
+            let name = loaded.cache.node_text(*node);
+            return Self::Selected(Forecast::release_all().words("--node").value(name));
+        }
+        let ips = target.addresses(loaded);
+        let mut explained = forecast.leaks().to_vec();
+        explained.retain(|leak| ips.contains(&leak.ip));
+        if explained.len() <= MAX_LISTED {
+            Self::Listed(explained)
+        } else {
+            Self::Selected(Forecast::release_all())
+        }
+    }
 }
 
 /// The future of one leak.
@@ -39,25 +61,26 @@ impl<'a> Outlook<'a> {
         loaded: &Loaded,
         operator: &'a OperatorPresence,
         given: GracePeriods,
-        ips: &BTreeSet<IpAddr>,
+        target: &ExplainTarget,
         now: Time,
     ) -> Self {
         let mut by_namespace = Vec::new();
         if let OperatorPresence::Several(all) = operator {
             for (namespace, one) in all {
-                by_namespace.push((namespace.as_str(), Self::new(loaded, one, given, ips, now)));
+                by_namespace.push((
+                    namespace.as_str(),
+                    Self::new(loaded, one, given, target, now),
+                ));
             }
         }
         let forecast = Forecast::new(&loaded.cache, loaded.release_rules(), operator, now)
             .with_calico(&loaded.cache, loaded.dump.settings, now)
             .with_invalid_config(loaded.has_invalid_config())
             .with_guard(loaded.release_guard());
-        let mut explained = forecast.leaks().to_vec();
-        explained.retain(|leak| ips.contains(&leak.ip));
         Self {
             by_namespace,
+            scope: ReleaseScope::new(loaded, &forecast, target),
             forecast,
-            explained: (explained.len() <= MAX_LISTED).then_some(explained),
             limits: operator.state().map_or(given, |state| state.grace),
         }
     }
@@ -109,15 +132,17 @@ impl<'a> Outlook<'a> {
 
     /// Returns the steps for a leak, together with the other explained leaks that share its fate.
     fn steps(&self, leak: &Leak) -> Vec<Step> {
-        match &self.explained {
-            Some(explained) if leak.obstacle.is_none() => {
+        match &self.scope {
+            ReleaseScope::Listed(explained) => {
                 let alike: Vec<&Leak> = explained
                     .iter()
                     .filter(|other| other.fate == leak.fate)
                     .collect();
                 self.forecast.steps_for_addresses(leak.fate, &alike)
             }
-            Some(_) | None => self.forecast.steps_for(leak.fate, &[leak]),
+            ReleaseScope::Selected(command) => {
+                self.forecast.steps_with(leak.fate, &[leak], command)
+            }
         }
     }
 

@@ -1,6 +1,8 @@
 //! While the circuit breaker holds back releases, the permit is the first step.
 
-use crate::support::fixtures::{two_pools, with_operator};
+use crate::support::cluster::on_dump;
+use crate::support::fixtures::{config, two_pools, with_operator};
+use crate::support::shell::name;
 
 #[test]
 fn the_permit_comes_before_the_release_of_leaks_that_the_circuit_breaker_holds() {
@@ -16,8 +18,24 @@ fn the_permit_comes_before_the_release_of_leaks_that_the_circuit_breaker_holds()
     );
 
     let permit = "allow: {upTo: 11, until: '2026-11-29T21:35:20Z'}";
-    let config = format!("mode: enforce\nbrake: {{minAddresses: 1, {permit}}}");
-    with_operator(&cluster, &config).needs(&[]);
+    let permitted = format!("mode: enforce\nbrake: {{minAddresses: 1, {permit}}}");
+    with_operator(&cluster, &permitted).needs(&[]);
+}
+
+#[test]
+fn a_selection_of_leaks_gets_no_permit_for_all_leaks() {
+    let cluster = two_pools().leaking("10.1.0.0/29", "a", 6).complete();
+    let file = config("mode: enforce\nbrake: {minAddresses: 1}");
+    for (command, has_permit) in [
+        (&["check"][..], true),
+        (&["check", "-n", "ns"], false),
+        (&["explain", "10.1.0.7"], false),
+        (&["explain", "node/a"], false),
+    ] {
+        let (out, _) = on_dump(&cluster, &[command, &["--config", name(&file)]].concat());
+        assert!(out.contains("ipamctl release"), "{out}");
+        assert_eq!(out.contains("config.brake.allow"), has_permit, "{out}");
+    }
 }
 
 fn without_options(command: &str) -> &str {

@@ -205,12 +205,12 @@ impl<'a> Plan<'a> {
             return None;
         }
         let text = remedy.text();
-        if remedy == Remedy::Unknown && self.input.facts.has_hidden_pods {
-            let guard = self.input.facts.release_guard();
-            let refusal = guard.before_release(Step::say(text.instruction));
-            return Some(Stage::of("", &[refusal], ""));
+        let mut instruction = Step::say(format!("{} ({})", text.instruction, text.name));
+        // This instruction mentions a release.
+        if remedy == Remedy::Unknown {
+            instruction = self.input.facts.release_guard().before_release(instruction);
         }
-        let mut description = format!("{} ({}).", text.instruction, text.name);
+        let mut description = format!("{}.", instruction.instruction());
         let is_edit = matches!(
             remedy,
             Remedy::NamespaceAnnotation | Remedy::TemplateAnnotation

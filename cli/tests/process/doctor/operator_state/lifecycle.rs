@@ -142,4 +142,13 @@ async fn a_full_pool_gets_the_permit_first_while_the_circuit_breaker_is_engaged(
     assert!(steps[0].to_string().contains(permit), "{steps:#}");
     let release = cluster::text(&steps[1]["command"]);
     assert!(release.starts_with("ipamctl release"), "{steps:#}");
+
+    // A paused operator would not use the permit.
+    let mut paused = status;
+    paused["paused"] = true.into();
+    let port = kubelet::start("ops/leader", "/status", paused.to_string()).await;
+    use_kubelet(&lab, port).await;
+    let steps = &problems(&lab)["pool-full"]["steps"];
+    let first = cluster::text(&steps[0]["command"]);
+    assert!(first.starts_with("ipamctl release"), "{steps:#}");
 }
