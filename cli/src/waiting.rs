@@ -105,8 +105,16 @@ pub(crate) fn waiting(
     target: &Target,
     select: impl Fn(&str, &str) -> bool,
 ) -> Result<Vec<StuckPod>, Error> {
-    let events = PodEvents::in_files(&loaded.dump);
-    let waiting = find(loaded, now, events, |pod, node, _| select(pod, node))?;
+    let select = |pod: &str, node: &str, _: Option<&PodRequest>| select(pod, node);
+    // A narrow read makes no list of the whole cluster, and many users may not list Events.
+    let needs_events =
+        !loaded.is_narrow() && Waiting::has_pods(&loaded.cache, &loaded.dump, select);
+    let events = if needs_events {
+        loaded.pod_events().unwrap_or_default()
+    } else {
+        None
+    };
+    let waiting = find(loaded, now, events, select)?;
     let describe = |pod: &WaitingPod| {
         let mut stuck = StuckPod::new(&waiting, pod, target);
         if pod.is_shortage {

@@ -87,7 +87,7 @@ impl Listing<'_> {
         format!(
             " Not listed: {pods} no address, and IPAM refuses {}: see `{}`.",
             1 + refused.count(),
-            ipam_diagnosis::Command::ipamctl("explain")
+            ipam_diagnosis::Command::ipamctl("explain --full")
                 .value(name)
                 .line(&self.target)
         )

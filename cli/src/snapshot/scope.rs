@@ -15,6 +15,7 @@ use ipam_client::networks::default_network;
 use ipam_client::presence::{Presence, presence};
 use ipam_dump::DumpError;
 use ipam_inspect::scope_of;
+use ipam_inspect::tigera::pods_choosing_families;
 use ipam_objects::capabilities::Feature;
 use ipam_objects::networks::networks_in_files;
 
@@ -61,11 +62,20 @@ impl Loaded {
         )
     }
 
+    /// Returns the hints that need no request.
+    fn hints_of_pods(&self) -> AssignerHints {
+        let calico = self.dump.capabilities();
+        let mut hints = AssignerHints::default();
+        hints.pods_choosing_families =
+            pods_choosing_families(&self.cache, &calico, &self.dump.requests);
+        hints
+    }
+
     /// Takes the user's word for who assigns the addresses, if there is one. The first counts.
     pub(crate) fn state_assigner(&mut self, stated: Option<Assigner>) {
         if stated.is_some() && self.stated.is_none() {
             self.stated = stated;
-            let mut hints = AssignerHints::default();
+            let mut hints = self.hints_of_pods();
             hints.stated = stated;
             self.hints = hints.into();
         }
@@ -110,7 +120,7 @@ impl Loaded {
     /// allocations of the pods leave no doubt.
     pub(super) fn hints(&self) -> &AssignerHints {
         self.hints.get_or_init(|| {
-            let mut hints = AssignerHints::default();
+            let mut hints = self.hints_of_pods();
             if self.is_narrow() || !AssignerHints::are_needed(&self.cache) {
                 return hints;
             }

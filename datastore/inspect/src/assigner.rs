@@ -32,7 +32,8 @@ pub(crate) fn installation(
     installation.is_canal = calico.is_canal();
     installation.uses_bgp = uses_bgp(calico);
     installation.is_type_unknown = is_type_unknown(calico);
-    installation.requires_dual_stack = requires_dual_stack(cache, calico, pools);
+    installation.requires_dual_stack =
+        requires_dual_stack(cache, calico, pools, &hints.pods_choosing_families);
     installation.hints = hints.clone();
     installation
 }

@@ -4,13 +4,14 @@
 //! disabled. It ignores the selectors, the mode and the uses of that pool. The running pods do not
 //! show this, because they keep the addresses that they have.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ipam::model::PoolKind;
 use ipam::pools::Family;
 use ipam::{Inventory, Row, Time};
 use ipam_accounting::facts::{NodeId, OwnerClass, PodFacts, PodId, UnixSeconds};
 use ipam_objects::capabilities::{Capabilities, derives_families_from_pools};
+use ipam_objects::requests::{PodRequest, PodRequests};
 use serde_json::Value;
 
 /// Returns the pools for which the Tigera operator makes pods ask for a family.
@@ -24,12 +25,35 @@ pub fn active_pools(
     })
 }
 
+/// Returns the pods whose annotations, or those of their namespace, choose their addresses or
+/// families. Returns none for a cluster in which that is of no use to [`requires_dual_stack`].
+pub fn pods_choosing_families(
+    cache: &Inventory,
+    calico: &Capabilities,
+    requests: &PodRequests,
+) -> BTreeSet<PodId> {
+    let mut pods = BTreeSet::new();
+    if !derives_families_from_pools(calico) {
+        return pods;
+    }
+    for (group, names) in requests.groups() {
+        let inherited = requests.namespaces().get(&group.namespace);
+        let request = group.annotations.request(inherited);
+        if !matches!(request, Ok(PodRequest::Any { families: None, .. })) {
+            pods.extend(names.filter_map(|name| cache.pod_id(&group.namespace, name)));
+        }
+    }
+    pods
+}
+
 /// Returns whether every new pod needs both families, unless an annotation chooses. A pod that has
-/// started with one family under these pools outweighs the prediction.
+/// started with one family under these pools outweighs the prediction, unless it is one of those
+/// `choosing` their families.
 pub fn requires_dual_stack(
     cache: &Inventory,
     calico: &Capabilities,
     pools: &[Row<PoolKind>],
+    choosing: &BTreeSet<PodId>,
 ) -> bool {
     let families = [Family::V4, Family::V6];
     let has_pool = |family| active_pools(pools, family).next().is_some();
@@ -40,7 +64,7 @@ pub fn requires_dual_stack(
     let [Some(v4), Some(v6)] = families.map(first_pool) else {
         return true;
     };
-    !has_single_stack_pod_since(cache, v4.max(v6))
+    !has_single_stack_pod_since(cache, v4.max(v6), choosing)
 }
 
 fn created(pool: &Row<PoolKind>) -> Option<Time> {
@@ -53,7 +77,8 @@ fn created(pool: &Row<PoolKind>) -> Option<Time> {
 
 /// Returns whether a pod has started with one family since a time. calico-node installs the CNI
 /// configuration when it starts, so only pods count that are newer than calico-node on their node.
-fn has_single_stack_pod_since(cache: &Inventory, since: Time) -> bool {
+/// Once its rollout has begun, the nodes that it has not reached do not count.
+fn has_single_stack_pod_since(cache: &Inventory, since: Time, choosing: &BTreeSet<PodId>) -> bool {
     let mut configured = BTreeMap::<NodeId, Option<Time>>::new();
     let mut latest_start = BTreeMap::<NodeId, Option<Time>>::new();
     for (id, pod) in cache.live_pods() {
@@ -65,13 +90,18 @@ fn has_single_stack_pod_since(cache: &Inventory, since: Time) -> bool {
             if namespace == "calico-system" && name.starts_with("calico-node-") {
                 configured.insert(node, pod.created.and_then(UnixSeconds::time));
             }
-        } else if let Some(start) = single_stack_start(cache, id, pod) {
+        } else if !choosing.contains(&id)
+            && let Some(start) = single_stack_start(cache, id, pod)
+        {
             let latest = latest_start.entry(node).or_default();
             *latest = Some(start).max(*latest);
         }
     }
+    let has_rollout_begun = configured.values().any(|at| *at > Some(since));
     latest_start.into_iter().any(|(node, start)| {
-        start > Some(since) && start > configured.get(&node).copied().flatten()
+        let configured = configured.get(&node).copied().flatten();
+        let is_outdated = has_rollout_begun && configured <= Some(since);
+        !is_outdated && start > Some(since) && start > configured
     })
 }
 

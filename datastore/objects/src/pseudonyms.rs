@@ -170,13 +170,13 @@ impl Pseudonyms {
                 row.value.id = self.handle(&row.value.id);
                 row.key = HandleId::new(&row.value.id);
             }),
-            _ => Some(self.settings(object)),
+            _ => Some(self.settings(group, object)),
         }
     }
 
     /// Replaces the names in the selectors of a pool, and removes metadata that is not read. For
     /// example, an annotation may contain the whole object as a user has written it.
-    fn settings(&self, object: Map<String, Value>) -> Value {
+    fn settings(&self, group: ApiGroup, object: Map<String, Value>) -> Value {
         let opt_out = OptOut::read(&object);
         let stray = stray_keys_of_pool(&object);
         let mut object = Value::Object(object);
@@ -185,6 +185,10 @@ impl Pseudonyms {
         let hidden: Option<Value> = hidden.and_then(|text| serde_json::from_str(text).ok());
         if let Some(Value::Object(metadata)) = object.get_mut("metadata") {
             metadata.retain(|field, _| METADATA.contains(&field.as_str()));
+            // Calico sees only the deletion timestamp in the annotation, which is dropped here.
+            if group == ApiGroup::V1 && hidden.as_ref().is_some_and(Value::is_object) {
+                metadata.remove("deletionTimestamp");
+            }
             if let Some(at) = hidden.as_ref().and_then(|h| h.get("deletionTimestamp")) {
                 metadata.insert("deletionTimestamp".into(), at.clone());
             }
@@ -316,6 +320,18 @@ mod tests {
         let fields = object.as_object();
         let row = names.row(kind, ApiGroup::V1, fields.expect("an object").clone());
         row.expect("can be decoded")
+    }
+
+    #[test]
+    fn a_deletion_that_calico_does_not_see_is_left_out() {
+        let is_deleting = |annotations: Value| {
+            let pool = json!({"kind": "IPPool", "spec": {"cidr": "10.0.0.0/24"},
+                "metadata": {"name": "p", "deletionTimestamp": "2026-11-29T19:00:00Z",
+                    "annotations": annotations}});
+            row(&Pseudonyms::default(), &pool)["metadata"]["deletionTimestamp"].is_string()
+        };
+        assert!(is_deleting(json!({})));
+        assert!(!is_deleting(json!({ V3_METADATA: "{}" })));
     }
 
     /// Each name contains the word `secret`.

@@ -74,6 +74,10 @@ pub struct AssignerHints {
     pub is_config_unread: bool,
     /// Blocks to which handles refer. Only those that do not exist matter.
     pub blocks_of_handles: BTreeSet<BlockCidr>,
+    /// Pods whose annotations choose their IP families, and which show nothing about other pods.
+    // Public only for the other crates of this repository.
+    #[doc(hidden)]
+    pub pods_choosing_families: BTreeSet<PodId>,
     is_other_ipam_installed: bool,
 }
 
@@ -124,6 +128,7 @@ impl AssignerHints {
         }
         Self {
             blocks_of_handles,
+            pods_choosing_families: self.pods_choosing_families.clone(),
             ..*self
         }
     }

@@ -38,6 +38,9 @@ fn a_reserved_pool_needs_no_other_pool() {
     for fix in fixes(&reserved, "pool-full") {
         assert!(fix.contains("keep-out") && !fix.contains(ADD_POOL), "{fix}");
     }
+    // A pod that the dump lacks may use the range.
+    let (pods, ..) = reserved.complete().run(&["stuck"]);
+    assert!(!text(&pods[0]["remedy"]).contains("#a-reserved-pool"));
 }
 
 #[test]
@@ -162,7 +165,7 @@ fn stuck_does_not_send_the_user_back_to_doctor() {
     let starting = full(0).waiting("w", "a").with(young());
     for (cluster, next) in [
         (with_address, "ipamctl room"),
-        (starting, "ipamctl explain pod/ns/w"),
+        (starting, "ipamctl explain --full pod/ns/w"),
     ] {
         let (out, _) = on_dump(&cluster.complete(), &["stuck"]);
         let out = out.split_whitespace().collect::<Vec<_>>().join(" ");

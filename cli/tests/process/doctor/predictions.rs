@@ -98,6 +98,35 @@ fn a_pod_that_started_after_the_pool_outweighs_the_prediction() {
 }
 
 #[test]
+fn a_pod_on_a_node_that_the_rollout_has_not_reached_proves_nothing() {
+    let pod = json!({"metadata": {"namespace": "calico-system"}, "spec": {"hostNetwork": true}});
+    let cluster = with_ipv6(of_tigera(), json!({"nodeSelector": ZONE_A}))
+        .change("Pod", created("12:05"))
+        .pod("calico-node-a", "a", "192.0.2.1")
+        .with(pod.clone())
+        .with(created("09:00"))
+        .pod("calico-node-b", "b", "192.0.2.2")
+        .with(pod);
+    doctor(&cluster.clone().with(created("12:01"))).needs(&["no-pool-selects"]);
+    doctor(&cluster.with(created("09:00"))).needs(&[]);
+}
+
+#[test]
+fn a_pod_that_chooses_its_family_proves_nothing() {
+    let cluster = ipv4_cluster("v3.30.0", "k8s,kdd,operator");
+    let cluster = with_ipv6(cluster, json!({"nodeSelector": ZONE_A}));
+    let cluster = cluster.change("Pod", created("12:01"));
+    let ipv4 = annotated("ipFamilies", r#"["IPv4"]"#);
+    for (kind, annotation) in [
+        ("Pod", annotated("ipAddrs", r#"["10.0.0.0"]"#)),
+        ("Pod", ipv4.clone()),
+        ("Namespace", ipv4),
+    ] {
+        doctor(&cluster.clone().change(kind, annotation)).needs(&["no-pool-selects"]);
+    }
+}
+
+#[test]
 fn the_first_pool_of_a_family_must_serve_every_node() {
     let simulate = |cluster: Cluster, selector: &str| {
         let selector = format!("six={selector}");

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use ipam::model::ReservationKind;
-use ipam_accounting::inventory::{BlockId, BlockOwner};
+use ipam_accounting::inventory::{BlockId, BlockOwner, Trust};
 use ipam_accounting::plural::quantity;
 use ipam_accounting::{Evidence as _, Inventory};
 use ipam_inspect::empty_blocks::obstacle;
@@ -35,15 +35,17 @@ impl Planner<'_> {
         let ranges = cidrs_of(rows.filter(|row| key.pools.contains(&row.key)));
         let by = reservations_in(self.facts, &ranges);
         let pools = key.pools_phrase();
-        if usable > 0 || self.draft.trial.has_users_in(&ranges) {
+        let are_all_pods_read =
+            self.facts.cache.completeness().pods == Trust::Full && !self.facts.has_hidden_pods;
+        if usable > 0 || !are_all_pods_read || self.draft.trial.has_users_in(&ranges) {
             let addresses = quantity(reserved, "address", "addresses");
             let evidence = format!("{addresses} of {pools} cannot be assigned because of {by}");
             self.plan.evidence.push(evidence);
             return false;
         }
         let text = format!(
-            "remove the range of {pools} from {by}, unless nodes, Services or other hosts use \
-             that range. A reservation also applies to pods that request the pool"
+            "remove the range of {pools} from {by}, unless pods, nodes, Services or other \
+             hosts use that range. A reservation also applies to pods that request the pool"
         );
         self.plan
             .steps
