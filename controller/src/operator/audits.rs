@@ -65,7 +65,7 @@ pub(super) enum AuditStep {
     /// The rows were read from memory.
     Read(Box<AuditSnapshot>),
     /// The rows, the namespaces and `calico-config` of this cluster were read.
-    ReadLive(Box<AuditSnapshot>, NamedPools, Networks, KubeStore),
+    ReadLive(Box<AuditSnapshot>, NamedPools, Networks, Box<KubeStore>),
     /// The objects of the findings were read again.
     Confirmed {
         /// The findings that this read has confirmed.
@@ -138,7 +138,7 @@ impl Operator {
                 let review =
                     FindingReview::new(&found, cache, snapshot.missing, &self.view.scope());
                 let suspects = Suspects::of_any(found, cache, &snapshot.pools, now.wall);
-                let confirm = confirm_findings(suspects, review, cluster, Duration::ZERO);
+                let confirm = confirm_findings(suspects, review, *cluster, Duration::ZERO);
                 let step = confirm.map_ok(|new| AuditStep::Confirmed { new, known });
                 self.start_audit_step(step, context);
             }
@@ -271,7 +271,7 @@ impl Operator {
                             snapshot.into(),
                             named_pools,
                             networks,
-                            cluster,
+                            cluster.into(),
                         ))
                     }
                     .boxed()

@@ -171,7 +171,7 @@ async fn an_audit_fails_if_its_findings_cannot_be_read_again() {
         snapshot.expect("readable").into(),
         NamedPools::default(),
         Networks::default(),
-        server.store().await,
+        server.store().await.into(),
     );
     test.operator.audited(Ok(read), &mut test.context);
     finish_step(&mut test).await;
@@ -198,7 +198,7 @@ async fn a_finding_about_a_handle_is_read_again_only_at_a_new_revision() {
             snapshot.into(),
             NamedPools::default(),
             Networks::default(),
-            server.store().await,
+            server.store().await.into(),
         );
         test.operator.audited(Ok(read), &mut test.context);
         finish_step(&mut test).await;

@@ -44,7 +44,7 @@ impl CoreObject {
         let mut host = HostFacts::default();
         let labels = self.node_labels();
         let has = |(key, value): (&str, &str)| labels.get(key).is_some_and(|v| v == value);
-        host.windows = has((OS, "windows"));
+        host.windows = labels.get(OS).is_some_and(|os| os == "windows");
         host.is_virtual = VIRTUAL.into_iter().any(has);
         host.set_labels(&labels);
         host.wireguard = WIREGUARD.map(|key| self.annotation(key).is_some_and(|v| !v.is_empty()));
