@@ -111,12 +111,16 @@ impl Observer {
     }
 }
 
-/// Returns the number of confirmed addresses of each pool.
+/// Returns the number of confirmed addresses of each pool. A 0 is exported only once it has been
+/// checked.
 pub(super) fn samples(view: &View) -> Samples {
     let mut out = Samples::default();
+    let is_checked = view.unallocated.is_checked();
     for pool in view.pools() {
         let count = view.unallocated.in_pool(&pool.key);
-        out.count(&series::USED_UNALLOCATED, &[&pool.key], count);
+        if count > 0 || is_checked {
+            out.count(&series::USED_UNALLOCATED, &[&pool.key], count);
+        }
     }
     out
 }

@@ -155,7 +155,7 @@ impl Operator {
         self.end_forbidden_adoption();
         let now = context.clocks.both().steady;
         let is_early = self.adoption.next_review.is_some_and(|next| now < next);
-        if is_early || self.adoption.thread.is_some() {
+        if is_early || self.adoption.thread.is_some() || !self.view.is_trusted() {
             return;
         }
         self.adoption.next_review = Some(now + REVIEW_INTERVAL);

@@ -36,6 +36,11 @@ struct Suspect {
     next_read: Option<Time>,
     /// What the last read found, if that confirmed it.
     confirmed: Option<Box<Case>>,
+    /// Whether a read of it has succeeded.
+    was_read: bool,
+    /// Whether it may have been unallocated for long without a result of a read: it was there at
+    /// the first review, or its read is overdue.
+    is_unchecked: bool,
 }
 
 /// The addresses that are, or seem to be, in use without an allocation.
@@ -44,6 +49,7 @@ pub struct Unallocated {
     suspects: BTreeMap<IpAddr, Suspect>,
     /// Whether the suspects are complete. Until then, updates need not be examined.
     is_scanned: bool,
+    was_reviewed: bool,
     /// The pools that can assign addresses, as of the last review that had suspects.
     enabled: Vec<Enabled>,
     /// Number of confirmed addresses by pool, as of the last review or read.
@@ -114,9 +120,12 @@ impl Unallocated {
                 .map(|family| enabled(&rows, family))
                 .concat();
         }
+        let is_first_review = !std::mem::replace(&mut self.was_reviewed, true);
         let mut due = Vec::new();
         for (ip, suspect) in &mut self.suspects {
             let age = now - *suspect.since.get_or_insert(now);
+            let is_overdue = !suspect.was_read && age >= SETTLE * 2;
+            suspect.is_unchecked |= is_first_review || is_overdue;
             if age >= SETTLE && suspect.next_read.is_none_or(|next| next <= now) {
                 suspect.next_read = Some(now + age.min(MAX_PAUSE));
                 due.push(*ip);
@@ -155,6 +164,8 @@ impl Unallocated {
                 new.extend(case);
             }
             suspect.confirmed = case.cloned().map(Box::new);
+            suspect.was_read = true;
+            suspect.is_unchecked = false;
         }
         self.count();
         new
@@ -183,6 +194,11 @@ impl Unallocated {
         suspects.filter_map(|suspect| suspect.confirmed.as_deref())
     }
 
+    /// Returns whether the absence of confirmed addresses means that there are none.
+    pub(crate) fn is_checked(&self) -> bool {
+        self.was_reviewed && self.suspects.values().all(|suspect| !suspect.is_unchecked)
+    }
+
     /// Returns the number of confirmed addresses in a pool.
     pub fn in_pool(&self, pool: &str) -> u64 {
         self.by_pool.get(pool).copied().unwrap_or(0)
@@ -207,5 +223,18 @@ mod tests {
         };
         let reads = Vec::from_iter((0..2000).filter(is_read));
         assert_eq!(reads, [20, 40, 80, 160, 320, 640, 1240, 1840]);
+    }
+
+    #[test]
+    fn a_later_suspect_is_unchecked_only_while_its_read_is_overdue() {
+        let (_, _, mut view) = cluster("node a\npool p 10.0.0.0/24\npod ns/p on a ips 10.0.0.5");
+        view.unallocated.was_reviewed = true;
+        let mut due = Vec::new();
+        for (seconds, is_checked) in [(0, true), (20, true), (39, true), (40, false)] {
+            due = view.review_unallocated(Time::UNIX_EPOCH + TimeDelta::seconds(seconds));
+            assert_eq!(view.unallocated.is_checked(), is_checked, "{seconds} s");
+        }
+        view.unallocated.record(&due, &[]);
+        assert!(view.unallocated.is_checked());
     }
 }
