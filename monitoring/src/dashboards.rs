@@ -45,6 +45,26 @@ const STATE_COLORS: &[(&str, &str)] = &[
     ("opted-out", "super-light-purple"),
 ];
 
+/// The conditions without which the leader stops updating its gauges.
+const GATES: &str = "Synced|APIGroupStable|DatastoreReady|ClusterMatches|SelfCheck|IPAMConfigValid";
+
+/// Restricts a query of series that all replicas export to those of the leader.
+fn of_leader(query: &str) -> String {
+    format!("({query} and ignoring (mode, condition) ipam_operator_leader{{$sel}} == 1)")
+}
+
+/// Returns a query that has a result if one of these conditions of the leader has this value.
+fn condition_is(conditions: &str, value: u8) -> String {
+    of_leader(&format!(
+        "ipam_operator_condition{{$sel, condition=~\"{conditions}\"}} == {value}"
+    ))
+}
+
+/// Hides the result of a query while the gauges only keep their last values.
+fn current(query: &str) -> String {
+    format!("(({query}) unless on () {})", condition_is(GATES, 0))
+}
+
 fn leaks_by_state(legend: &'static str, query: &str) -> Panel {
     Panel::new("Leaked addresses by state", Stacked, 12, Format::count())
         .query(legend, query)
@@ -68,7 +88,8 @@ fn releases(legend: &'static str, query: &str) -> Panel {
 
 /// Returns the table of the nodes that are low on addresses, from a query of `ipam_node_room`.
 fn nodes_low_on_addresses(width: u32, free: &str) -> Panel {
-    let none = placeholder("node", "none", "M(ipam_ippool_nodes_low_on_room)");
+    let counted = current("M(ipam_ippool_nodes_low_on_room)");
+    let none = placeholder("node", "none", &counted);
     // The row "none" must not claim that 0 addresses are free.
     let query = format!("sort({free}) or on () {none} - 1");
     let format = Format::count()

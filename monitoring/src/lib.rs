@@ -64,7 +64,7 @@ fn bridge_gaps(query: &str) -> String {
         let (series, rest) = split_argument(part);
         // A new leader replaces the gauges of the old one at once, with two exceptions. A standby
         // has conditions too, and its own must not end those of a leader that has just vanished.
-        // And a new leader reports 0 conflicts until it has confirmed them again.
+        // And a new leader may confirm one kind of conflict before the others.
         let name = series.split('{').next().unwrap_or_default();
         let is_of_all = FURTHER
             .iter()

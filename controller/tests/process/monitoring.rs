@@ -403,6 +403,41 @@ fn forecasts_need_an_hour_of_history() {
     })]);
 }
 
+/// A failed action waits for its retry, and the reconciliations in between count as successful.
+#[test]
+#[ignore = "needs tests/tools"]
+fn the_mode_is_failing_only_if_failures_last() {
+    let [overview, ..] = dashboards::all();
+    let overview = overview.json();
+    let found = panels(&overview).into_iter().find(|p| p["title"] == "Mode");
+    let tile = found.expect("a tile");
+    let query = without_variables(tile["targets"][0]["expr"].as_str().expect("a query"));
+    let states = tile["fieldConfig"]["defaults"]["mappings"][0]["options"]
+        .as_object()
+        .expect("states");
+    let test = |(failures, word): (&str, &str)| {
+        let state = states.values().find(|state| state["text"] == word);
+        let failures = format!("ipam_gc_failures_total{{action=\"release-address\"}} {failures}");
+        let series = [
+            "ipam_operator_leader 1x60",
+            "ipam_operator_mode{mode=\"enforce\"} 1x60",
+            "ipam_operator_last_successful_pass_timestamp_seconds 0+60x60",
+            &failures,
+        ];
+        json!({
+            "name": failures,
+            "interval": "1m",
+            "input_series": series.map(promtool::scraped),
+            "promql_expr_test": [{
+                "expr": query,
+                "eval_time": "55m",
+                "exp_samples": [{ "labels": "{}", "value": state.expect("a state")["index"] }],
+            }],
+        })
+    };
+    test_rules(&[("0+0.2x60", "failing"), ("0x44 0+5x5 25x10", "enforce")].map(test));
+}
+
 /// Conventions that Grafana's dashboard-linter asks for; `.lint` in the chart names the exclusions.
 #[test]
 fn dashboards_follow_the_conventions_of_grafana() {
@@ -489,6 +524,7 @@ async fn dashboard_queries_return_data() {
                 "ipam_findings_last_audit_timestamp_seconds ",
                 "ipam_operator_pass_duration_seconds_count{phase=\"execute\"} ",
                 "ipam_operator_clock_skew_seconds ",
+                "ipam_used_unallocated{",
             ]
             .iter()
             .all(|s| page.lines().any(|l| l.starts_with(s)))

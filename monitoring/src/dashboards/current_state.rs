@@ -3,30 +3,10 @@
 //! Whenever a critical alert fires, one of these tiles is red. On a healthy cluster, none is red or
 //! yellow. A tile is green only if its value is current.
 
-use super::UTILIZATION;
+use super::{GATES, UTILIZATION, condition_is, current, of_leader};
 use crate::panels::Look::Stat;
 use crate::panels::{Format, Panel};
 use crate::rules::FILL;
-
-/// The conditions without which the leader stops updating its gauges.
-const GATES: &str = "Synced|APIGroupStable|DatastoreReady|ClusterMatches|SelfCheck|IPAMConfigValid";
-
-/// Restricts a query of series that all replicas export to those of the leader.
-fn of_leader(query: &str) -> String {
-    format!("({query} and ignoring (mode, condition) ipam_operator_leader{{$sel}} == 1)")
-}
-
-/// Returns a query that has a result if one of these conditions of the leader has this value.
-fn condition_is(conditions: &str, value: u8) -> String {
-    of_leader(&format!(
-        "ipam_operator_condition{{$sel, condition=~\"{conditions}\"}} == {value}"
-    ))
-}
-
-/// Hides the result of a query while the gauges only keep their last values.
-fn current(query: &str) -> String {
-    format!("(({query}) unless on () {})", condition_is(GATES, 0))
-}
 
 /// Returns a tile that shows a word for each of several states. Each state has a word, a colour and
 /// a query. The tile shows the first state whose query has a result.
@@ -100,27 +80,48 @@ fn unallocated() -> Panel {
 }
 
 fn free_addresses() -> Panel {
-    let free = "sum by (ip_version) (M(ipam_ippool_available) * M(ipam_ippool_allocatable) \
-        * on (ippool) group_left (ip_version) group by (ippool, ip_version) \
-        (M(ipam_ippool_info{assignment_mode=\"Automatic\", allowed_uses=~\"(.*,)?Workload(,.*)?\"})))";
+    let by_version = |free: &str| {
+        format!(
+            "sum by (ip_version) (({free}) * on (ippool) group_left (ip_version) \
+             group by (ippool, ip_version) (M(ipam_ippool_info{{assignment_mode=\"Automatic\", \
+             allowed_uses=~\"(.*,)?Workload(,.*)?\"}})))"
+        )
+    };
+    // An IP version whose pools are all disabled is not in use, unless no other version is.
+    let free = format!(
+        "{} or on () {}",
+        by_version("M(ipam_ippool_available) and M(ipam_ippool_allocatable) == 1"),
+        by_version("0 * M(ipam_ippool_available)")
+    );
     let format = Format::count().red_at_zero();
     Panel::new("Free addresses for pods", Stat, 8, format)
-        .query("IPv{{ip_version}}", &current(free))
+        .query("IPv{{ip_version}}", &current(&free))
         .about(
             "Number of free addresses in the enabled pools that pods use by default. Selectors \
              and block limits can keep them from some nodes, which the next tile counts.",
         )
 }
 
+/// Returns a query that has a result if the operator has been failing for half an hour.
+fn failing() -> String {
+    // A reconciliation between two retries counts as successful, so its time is not enough.
+    let failed_in_each_quarter = ["", " offset 15m", " offset 30m"].map(|offset| {
+        format!("sum(increase(ipam_gc_failures_total{{$sel, action!=\"audit\"}}[15m]{offset})) > 0")
+    });
+    format!(
+        "({}) or time() - M(ipam_operator_last_successful_pass_timestamp_seconds) > 1800",
+        failed_in_each_quarter.join(" and ")
+    )
+}
+
 fn mode() -> Panel {
     let mode_is = |mode| of_leader(&format!("ipam_operator_mode{{$sel, mode=\"{mode}\"}} == 1"));
     let blocked = condition_is(&format!("{GATES}|WritesPermitted"), 0);
-    let failing = "time() - M(ipam_operator_last_successful_pass_timestamp_seconds) > 1800";
     let off_by_accident = condition_is("ReclaimingDisabled", 1);
     let off_on_purpose = "M(ipam_gc_grace_period_seconds) == 0";
     let states = [
         ("blocked", "red", blocked),
-        ("failing", "red", failing.into()),
+        ("failing", "red", failing()),
         ("paused", "yellow", condition_is("Paused", 1)),
         ("audit", "blue", mode_is("audit")),
         ("deleted nodes only", "yellow", off_by_accident),
@@ -130,8 +131,9 @@ fn mode() -> Panel {
     first_state("Mode", 6, &states).about(
         "The operator releases leaked addresses only in enforce mode. \"Deleted nodes only\" means \
          that the leak grace period is 0; it is yellow if that value is inherited from Calico. \
-         \"Failing\" means that no reconciliation has succeeded for 30 minutes. If the operator is \
-         blocked or failing, run `ipamctl status`.",
+         \"Failing\" means that actions have kept failing for 30 minutes, or that no \
+         reconciliation has succeeded for that long; the operator's log has the errors. If the \
+         operator is blocked, run `ipamctl status`.",
     )
 }
 

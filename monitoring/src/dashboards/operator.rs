@@ -40,10 +40,16 @@ fn health() -> Vec<Panel> {
     vec![
         age(
             "Time since the last successful reconciliation",
-            Format::seconds().thresholds(900.0, 1800.0),
+            Format::seconds()
+                .color_from(900.0, "yellow")
+                .color_from(1800.0, "red"),
             "ipam_operator_last_successful_pass_timestamp_seconds",
         )
-        .about("A reconciliation is successful if none of its releases or repairs fails."),
+        .about(
+            "A long time means that the operator hangs or is blocked. A short time does not mean \
+             that releases succeed, because reconciliations between two retries count as \
+             successful. See the graph of failed actions.",
+        ),
         age(
             "Time since the last consistency check",
             Format::seconds().thresholds(7200.0, 14400.0),

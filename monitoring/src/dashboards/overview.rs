@@ -1,8 +1,8 @@
 //! The dashboard of the whole cluster.
 
 use super::{
-    STATE_COLORS, current_state, leaks_by_state, nodes_low_on_addresses, placeholder, releases,
-    with_history,
+    STATE_COLORS, current, current_state, leaks_by_state, nodes_low_on_addresses, placeholder,
+    releases, with_history,
 };
 use crate::panels::Look::{Stacked, Stat};
 use crate::panels::{Dashboard, Format, Panel, Row};
@@ -87,15 +87,20 @@ fn audit_record() -> Panel {
         .query("Since released by others", &released)
         .value("Later found in use", alarming, &contradicted)
         .about(
-            "Number of addresses that the operator would have released in enforce mode, and what \
-             became of them. If a pod or node later reported one of them under the same \
-             allocation, find the cause before you switch to enforce mode.",
+            "Number of decisions to release an address, and what became of the addresses. After a \
+             restart or failover, an address that is still leaked counts again. If a pod or node \
+             later reported an address under the same allocation, find the cause before you switch \
+             to enforce mode.",
         )
 }
 
 fn findings() -> Panel {
-    let checked = "M(ipam_findings_last_audit_timestamp_seconds)";
-    let none = placeholder("kind", "none", checked);
+    // The series of conflicts are absent while the operator cannot confirm one.
+    let checked = current(
+        "time() - M(ipam_findings_last_audit_timestamp_seconds) < 14400 \
+         and on () M(ipam_findings{kind=\"used-twice\"})",
+    );
+    let none = placeholder("kind", "none", &checked);
     let unchecked = placeholder("kind", "not checked", "M(ipam_ippool_size)");
     let query = format!("M(ipam_findings) > 0 or on () {none} or on () {unchecked}");
     Panel::table("Findings of the consistency check", 12)
@@ -104,8 +109,9 @@ fn findings() -> Panel {
         .value("Count", Format::count().text_at(0, "-"), &query)
         .about(
             "Inconsistencies between IPAM objects, pods and nodes. `ipamctl doctor` shows their \
-             causes and fixes. \"Not checked\" means that no consistency check has finished, or \
-             that `gc.indexRepair` is off.",
+             causes and fixes. \"Not checked\" means that no consistency check has succeeded in \
+             the past four hours, that `gc.indexRepair` is off, or that the operator is blocked or \
+             cannot confirm a conflict.",
         )
 }
 

@@ -83,9 +83,17 @@ fn watch_all() -> Vec<Watched> {
     let with_pod_at = |ip| healthy().pod("extra", "worker-1", ip);
     let settings = json!({ "controllers": { "node": { "leakGracePeriod": "0s" } } });
     let inheriting = leaking().calico("KubeControllersConfiguration", "default", settings);
+    let ipv4_only = Cluster::new("v3.32.1")
+        .node("worker-1")
+        .pool("default-ipv4", "10.48.0.0/16")
+        .used("10.48.1.0/29", "worker-1", 2)
+        .pool("default-ipv6", "fd00:1::/48")
+        .disabled()
+        .complete();
     let grace = |time| ["--leak-grace-period", time];
     vec![
         watch("healthy", healthy(), &grace("15m")),
+        watch("ipv6-disabled", ipv4_only, &grace("15m")),
         watch("used-twice", with_pod_at("10.48.1.5"), &grace("15m")),
         watch("unallocated", with_pod_at("10.48.1.40"), &grace("15m")),
         watch("off-by-accident", inheriting, &[]),

@@ -210,6 +210,9 @@ async fn alerts_and_tiles_follow_the_cluster() {
     state.mode = "blocked (red)";
     state.is_current = false;
     expect(&screens, "a lock", &state, &[]).await;
+    assert_eq!(low_nodes(), [NO_DATA]);
+    let findings = screens.lines("overview", "", "Findings of the consistency check");
+    assert!(!findings.contains(&"none | -".into()), "{findings:?}");
 
     third.stop("-TERM");
     second.stop("-TERM");
