@@ -16,7 +16,7 @@ pub(crate) struct DaemonSet {
 }
 
 impl DaemonSet {
-    pub(crate) fn of(facts: &Facts<'_>) -> Self {
+    pub(crate) fn new(facts: &Facts<'_>) -> Self {
         let cache = facts.cache;
         let mut names = cache.live_pods().map(|(pod, _)| cache.pod_name(pod));
         // The type of a cluster stays that of Canal after a migration.
@@ -51,12 +51,18 @@ pub(crate) fn restart_calico<'n>(
     nodes: impl IntoIterator<Item = &'n str>,
     effect: &str,
 ) -> Vec<Step> {
-    first_steps(BTreeSet::from_iter(nodes).into_iter().map(|node| {
-        Step::run(
-            format!("restart calico-node on {node}"),
-            changes::restart_calico_node(node),
-        )
-        .after_checking(INTERRUPTION)
-        .with_effect(effect)
-    }))
+    first_steps(
+        nodes
+            .into_iter()
+            .collect::<BTreeSet<_>>()
+            .into_iter()
+            .map(|node| {
+                Step::run(
+                    format!("restart calico-node on {node}"),
+                    changes::restart_calico_node(node),
+                )
+                .after_checking(INTERRUPTION)
+                .with_effect(effect)
+            }),
+    )
 }

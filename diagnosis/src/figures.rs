@@ -56,7 +56,7 @@ impl<'a> Figures<'a> {
     }
 
     /// Returns the figures of an area, and what is wrong with it as far as they do not show that.
-    pub(crate) fn of(&self, area: Area, problems: &[Problem]) -> Figure {
+    pub(crate) fn of_area(&self, area: Area, problems: &[Problem]) -> Figure {
         let figure = match area {
             Area::Pools => Some(self.pools()),
             Area::Pods => self.pods(),

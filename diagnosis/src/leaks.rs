@@ -137,7 +137,7 @@ impl<'a> Forecast<'a> {
             is_kept_by_switch_off: false,
             has_left_en_masse: leak.has_left_en_masse,
         });
-        let mut leaks = Vec::from_iter(leaks);
+        let mut leaks: Vec<_> = leaks.collect();
         leaks.sort_by_key(|leak| leak.at);
         let unready = leaks.iter().filter_map(Leak::unready_node);
         let unready = unready.map(|node| (node, cache.node_text(node).into()));
@@ -216,7 +216,7 @@ impl<'a> Forecast<'a> {
             }
             by_pool
         });
-        let pools = BTreeSet::from_iter(pools).into_iter();
+        let pools = pools.iter().collect::<BTreeSet<_>>().into_iter();
         let indices = pools.filter_map(|pool| by_pool.get(pool)).flatten();
         indices.map(|index| &self.leaks[*index]).collect()
     }
@@ -281,7 +281,7 @@ impl<'a> Forecast<'a> {
     /// Returns what a user should do about all leaks with this fate.
     pub fn steps(&self, fate: Fate) -> Vec<Step> {
         let leaks = self.leaks.iter().filter(|leak| leak.fate == fate);
-        self.steps_for(fate, &Vec::from_iter(leaks))
+        self.steps_for(fate, &leaks.collect::<Vec<_>>())
     }
 
     /// Returns what a user should do about some leaks with this fate; nothing if the operator does
@@ -491,7 +491,11 @@ fn breaker_hold(
     operator: &OperatorPresence,
     now: Time,
 ) -> Option<Counted> {
-    let mut breakers = Vec::from_iter(operator.states().iter().map(|state| state.breaker));
+    let mut breakers: Vec<_> = operator
+        .states()
+        .iter()
+        .map(|state| state.breaker)
+        .collect();
     if breakers.is_empty() {
         breakers.push(Breaker::default());
     }

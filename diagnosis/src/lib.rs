@@ -125,7 +125,7 @@ pub fn diagnose_with(facts: &Facts<'_>, forecast: &Forecast<'_>) -> Diagnosis {
     symptoms::join_breaker(facts, &mut problems);
     symptoms::join_pods_of_broken_nodes(&mut problems);
     symptoms::join_missing_pools(facts, &mut problems);
-    Diagnosis::new(problems, &gaps, |area, all| figures.of(area, all))
+    Diagnosis::new(problems, &gaps, |area, all| figures.of_area(area, all))
 }
 
 /// Returns the note on a configuration that works, although no client would write it.

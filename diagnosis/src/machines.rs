@@ -34,7 +34,7 @@ pub(crate) fn persistent_addresses(
 /// Says which machines a pool strands while it is disabled; `None` if there are none.
 pub fn stranded_machines(cache: &Inventory, pool: IpNet) -> Option<String> {
     let all = persistent_addresses(cache, |block| overlap(block, pool));
-    let names = BTreeSet::from_iter(all.iter().map(|(vm, _)| cache.vm_text(*vm)));
+    let names: BTreeSet<_> = all.iter().map(|(vm, _)| cache.vm_text(*vm)).collect();
     (!names.is_empty()).then(|| {
         format!(
             "while the pool is disabled, these virtual machines can neither restart nor migrate: \

@@ -216,7 +216,7 @@ impl Namings {
             1 => "names",
             _ => "name",
         };
-        let mut all = Vec::from_iter(others);
+        let mut all: Vec<_> = others.into_iter().collect();
         if !namespaces.is_empty() {
             let noun = if namespaces.len() == 1 {
                 "namespace"
@@ -279,7 +279,7 @@ fn in_cni_config(facts: &Facts<'_>, family: Family, list: &str) -> [Step; 2] {
                 .words("-n kube-system configmap")
                 .value(CALICO_CONFIG),
         ),
-        DaemonSet::of(facts)
+        DaemonSet::new(facts)
             .restart()
             .with_effect("installs that configuration on each node"),
     ]

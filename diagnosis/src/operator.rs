@@ -58,7 +58,7 @@ impl OperatorPresence {
                     .iter()
                     .map(|(namespace, one)| format!("in {namespace}: {}", one.summary().text));
                 return Figure {
-                    text: Vec::from_iter(each).join("; "),
+                    text: each.collect::<Vec<_>>().join("; "),
                     is_fine: false,
                 };
             }

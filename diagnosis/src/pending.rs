@@ -149,7 +149,7 @@ pub(crate) fn pods_of<'a>(cache: &'a Inventory, dump: &'a Dump) -> impl Iterator
 /// Returns the node of each pod that is known to wait.
 pub(crate) fn nodes_of_waiting_pods(facts: &Facts<'_>) -> Vec<NodeId> {
     let pods = match facts.requests {
-        Some(requests) => Vec::from_iter(pods_of(facts.cache, requests.dump)),
+        Some(requests) => pods_of(facts.cache, requests.dump).collect::<Vec<_>>(),
         None => stuck_by_cache(facts),
     };
     pods.iter().map(|pod| pod.node).collect()
@@ -157,7 +157,7 @@ pub(crate) fn nodes_of_waiting_pods(facts: &Facts<'_>) -> Vec<NodeId> {
 
 /// Returns the pods that need a sandbox, sorted by name.
 pub(crate) fn waiting_pods<'a>(facts: &Facts<'a>, requests: Requests<'a>) -> Vec<Pod<'a>> {
-    let mut pods = Vec::from_iter(pods_of(facts.cache, requests.dump));
+    let mut pods: Vec<_> = pods_of(facts.cache, requests.dump).collect();
     for pod in &mut pods {
         let events = requests.events;
         let history = events.and_then(|events| events.get(pod.namespace, pod.name));
@@ -196,7 +196,7 @@ pub(crate) fn stuck_by_cache<'a>(facts: &Facts<'a>) -> Vec<Pod<'a>> {
             }
         })
     });
-    let mut stuck = Vec::from_iter(stuck);
+    let mut stuck: Vec<_> = stuck.collect();
     stuck.sort_by_key(|pod| (pod.namespace, pod.name));
     stuck
 }

@@ -20,7 +20,7 @@ use self::successors::Obstacle;
 pub(crate) use self::successors::Successors;
 use crate::room::Key;
 use crate::room_advice::{RoomAdvice, Tight};
-use crate::step::MOST_COMMANDS;
+use crate::step::MAX_COMMANDS;
 use crate::trial::Trial;
 use crate::{Affected, Facts, Step, changes, rollout, runbooks, unlocking};
 
@@ -179,7 +179,7 @@ impl<'a> Restarts<'a> {
             let can_roll = |pod: &PodId| successors.can_roll(*pod, taken + replicas.len());
             if rollout::rolls(workload)
                 && is_worth_it
-                && rolled.len() < MOST_COMMANDS
+                && rolled.len() < MAX_COMMANDS
                 && replicas.iter().all(can_roll)
             {
                 let [start, wait] = rollout::steps(namespace, workload, restart.effect);

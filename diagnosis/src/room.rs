@@ -356,7 +356,7 @@ impl<'a> Shortages<'a> {
     pub(crate) fn plan(&self, forecast: &Forecast<'_>, side: Side<'_>) -> Plan {
         let deserted = self
             .deserted
-            .get_or_init(|| DesertedBlocks::of(&self.facts, forecast));
+            .get_or_init(|| DesertedBlocks::new(&self.facts, forecast));
         remedy::plan(&self.facts, forecast, &self.trial, deserted, side)
     }
 
@@ -417,7 +417,7 @@ impl<'a> Shortages<'a> {
             let nodes: BTreeSet<_> = tunnels
                 .map(|finding| finding.object.name.as_str())
                 .collect();
-            add_tunnels(&mut problem, &Vec::from_iter(nodes));
+            add_tunnels(&mut problem, &nodes.into_iter().collect::<Vec<_>>());
             (key, problem)
         });
         problems.collect()
@@ -430,7 +430,7 @@ impl<'a> Shortages<'a> {
             .iter()
             .filter(|(key, shortage)| shortage.leaves_nodes_without_room(key));
         let nodes = full.flat_map(|(_, shortage)| &shortage.full_nodes);
-        BTreeSet::from_iter(nodes).len()
+        nodes.collect::<BTreeSet<_>>().len()
     }
 
     /// Returns the problem of the nodes that are low on room in pools without a shortage.

@@ -14,7 +14,7 @@ use crate::{Facts, Forecast, Step, Waiting};
 
 /// Most pods with which the room of a node is filled in a trial. A kubelet accepts far fewer than a
 /// large pool has addresses.
-const MOST_PODS: u128 = 1000;
+const MAX_PODS: u128 = 1000;
 
 /// The shortages of a cluster, with the pods that wait.
 pub struct RoomAdvice<'a> {
@@ -70,7 +70,7 @@ impl<'a> RoomAdvice<'a> {
             let room = room.clone();
             Tight { node, need, room }
         });
-        self.steps(&Vec::from_iter(tight))
+        self.steps(&tight.collect::<Vec<_>>())
     }
 
     /// Returns the steps that end the borrowing of so many nodes that use these pools.
@@ -130,7 +130,7 @@ impl<'a> RoomAdvice<'a> {
             shortage.add(key.family, *node, std::slice::from_ref(need), 0, None);
             shortage.full_nodes.insert(*node);
         }
-        let to_fill = first.room.total().min(MOST_PODS) as usize;
+        let to_fill = first.room.total().min(MAX_PODS) as usize;
         shortage.add(
             key.family,
             first.node,

@@ -118,7 +118,11 @@ impl Step {
 
     /// Returns several steps as one clause, for outputs that have one text for the remedy.
     pub fn joined(steps: &[Self], target: &Target) -> String {
-        Vec::from_iter(steps.iter().map(|step| step.clause(target))).join("; ")
+        steps
+            .iter()
+            .map(|step| step.clause(target))
+            .collect::<Vec<_>>()
+            .join("; ")
     }
 }
 
@@ -143,14 +147,14 @@ mod one_text {
 }
 
 /// Maximum number of commands of one sort.
-pub(crate) const MOST_COMMANDS: usize = 5;
+pub(crate) const MAX_COMMANDS: usize = 5;
 
 /// Returns the first steps, and one that stands for the others.
 pub(crate) fn first_steps(steps: impl IntoIterator<Item = Step>) -> Vec<Step> {
-    let mut steps: Vec<Step> = steps.into_iter().take(MOST_COMMANDS + 1).collect();
-    if steps.len() > MOST_COMMANDS {
+    let mut steps: Vec<Step> = steps.into_iter().take(MAX_COMMANDS + 1).collect();
+    if steps.len() > MAX_COMMANDS {
         let again = Command::ipamctl("check --only findings");
-        steps[MOST_COMMANDS] = Step::run("get the commands for the others", again);
+        steps[MAX_COMMANDS] = Step::run("get the commands for the others", again);
     }
     steps
 }
@@ -205,15 +209,15 @@ impl Command {
     /// Returns a command of `ipamctl` that only reads, with fixed words between spaces:
     /// `"check --only leaked"`. Those that write come from [`changes`], which a test enforces.
     pub fn ipamctl(words: &'static str) -> Self {
-        Self::of("ipamctl").words(words)
+        Self::new("ipamctl").words(words)
     }
 
     /// Does the same for `kubectl`.
     pub fn kubectl(words: &'static str) -> Self {
-        Self::of("kubectl").words(words)
+        Self::new("kubectl").words(words)
     }
 
-    fn of(program: &str) -> Self {
+    fn new(program: &str) -> Self {
         Self {
             argv: vec![program.into()],
             input: None,
@@ -429,7 +433,7 @@ mod tests {
         let input = r#"{"a": {"b": 1}, "c": "zone in {\"x\", \"y\"}", "d": 2}"#;
         let command = Command {
             input: Some(input.into()),
-            ..Command::of("kubectl").words("create")
+            ..Command::new("kubectl").words("create")
         };
         let want = [
             r#"echo '{"a": {"b": 1},"#,

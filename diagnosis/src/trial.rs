@@ -59,7 +59,7 @@ pub(crate) use self::steps::{
 const MAX_ADDED_POOLS: usize = 4;
 
 /// Maximum number of addresses of nodes and Services that are reserved one by one.
-pub(crate) const MOST_RESERVED: usize = 256;
+pub(crate) const MAX_RESERVED: usize = 256;
 
 /// A cluster after some changes. A clone tries an alternative.
 #[derive(Clone)]
@@ -248,7 +248,7 @@ impl<'a> Trial<'a> {
         let to_reserve = users
             .values()
             .filter(|user| !matches!(user.protection, Protection::Adoption(_)));
-        if to_reserve.count() > MOST_RESERVED {
+        if to_reserve.count() > MAX_RESERVED {
             return None;
         }
         let achieves = "keeps a new pod from getting an address that is in use";
@@ -296,7 +296,7 @@ fn can_protect(facts: &Facts<'_>, change: &Change, users: &BTreeMap<IpAddr, User
         }
         _ => false,
     };
-    users.values().all(User::can_be_protected) || (is_needed && users.len() <= MOST_RESERVED)
+    users.values().all(User::can_be_protected) || (is_needed && users.len() <= MAX_RESERVED)
 }
 
 /// Returns the steps that create these pools and this reservation, whose ranges a person has chosen.

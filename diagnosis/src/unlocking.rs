@@ -6,7 +6,7 @@ use std::net::IpAddr;
 
 use ipam_accounting::facts::OwnerClass;
 
-use crate::trial::{Change, MOST_RESERVED, Trial};
+use crate::trial::{Change, MAX_RESERVED, Trial};
 use crate::{Area, Facts, Lock, Problem, ProblemKind, Severity, Step, Unlock, runbooks};
 
 /// Returns the problem of a locked datastore, so far without the pods that wait.
@@ -40,7 +40,7 @@ fn protection(facts: &Facts<'_>) -> Option<Vec<Step>> {
     let mut trial = Trial::new(facts)?;
     let mut steps = trial.protect_all()?;
     let shared: BTreeSet<_> = trial.unreserved(owned_by_another_pod(facts)).collect();
-    if shared.len() > MOST_RESERVED {
+    if shared.len() > MAX_RESERVED {
         return None;
     }
     if !shared.is_empty() {

@@ -172,7 +172,7 @@ impl Drained {
         };
         let pairs = settings(&self.name).into_iter().zip(settings(other));
         let differing = pairs.filter(|(ours, theirs)| ours != theirs);
-        let mut names = Vec::from_iter(differing.map(|((name, _), _)| name));
+        let mut names: Vec<_> = differing.map(|((name, _), _)| name).collect();
         names.dedup();
         names
     }

@@ -204,7 +204,7 @@ pub(super) fn elsewhere(
             .any(|row| row.key == name && row.value.allows(Use::LoadBalancer))
     };
     let target = pool.target.iter().filter(|to| is_for_balancers(&to.name));
-    let named = Vec::from_iter(target.map(|to| to.cidr));
+    let named: Vec<_> = target.map(|to| to.cidr).collect();
     placement.addresses(
         &balancers,
         Use::LoadBalancer,
@@ -216,7 +216,7 @@ pub(super) fn elsewhere(
     let placed = placement.finish();
     let successors = successors(pool, moves, &for_tunnels, &room, &placed.capacity);
     room.findings = harmful_pools(input, &successors, &placed.capacity);
-    let ranges = Vec::from_iter(successors.iter().map(|pool| pool.cidr));
+    let ranges: Vec<_> = successors.iter().map(|pool| pool.cidr).collect();
     room.unprotected = disabled.unprotected_in(&ranges);
     room.shortfalls = merge_shortfalls(placed.shortfalls, dependent);
     Some(room)

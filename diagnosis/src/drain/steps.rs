@@ -41,10 +41,13 @@ fn step(description: impl Into<String>, commands: impl IntoIterator<Item = Comma
 
 impl Stage {
     /// Joins steps that every command words alike, between two sentences of the drain.
-    fn of(before: &str, steps: &[Step], after: &str) -> Self {
+    fn from_steps(before: &str, steps: &[Step], after: &str) -> Self {
         let mut steps = [&[Step::say(before)], steps, &[Step::say(after.trim())]].concat();
         steps.retain(|step| !step.text.is_empty());
-        let sentences = Vec::from_iter(steps.iter().map(|step| sentence(&step.instruction())));
+        let sentences: Vec<_> = steps
+            .iter()
+            .map(|step| sentence(&step.instruction()))
+            .collect();
         let stage = step(
             sentences.join(" "),
             steps.iter().filter_map(|step| step.command.clone()),
@@ -84,7 +87,7 @@ pub(super) struct Plan<'a> {
 
 impl<'a> Plan<'a> {
     fn calico_node(&self) -> DaemonSet {
-        DaemonSet::of(&self.input.facts)
+        DaemonSet::new(&self.input.facts)
     }
 
     fn residents_with(&self, remedy: Remedy) -> impl Iterator<Item = &'a Resident> + use<'a> {
@@ -156,7 +159,7 @@ impl<'a> Plan<'a> {
 
     /// Returns the steps for some of the remedies, in their order.
     fn remedy_steps(&self, is_wanted: impl Fn(Remedy) -> bool) -> Vec<Stage> {
-        let mut remedies = BTreeSet::from_iter(self.residents.all.iter().map(|r| r.remedy));
+        let mut remedies: BTreeSet<_> = self.residents.all.iter().map(|r| r.remedy).collect();
         // Pods whose template was changed may need a restart, too.
         remedies.insert(Remedy::Restart);
         let wanted = remedies.into_iter().filter(|remedy| is_wanted(*remedy));

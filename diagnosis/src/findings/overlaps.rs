@@ -8,7 +8,7 @@ use ipam::pools::{Enabled, Family, Use};
 use ipnet::IpNet;
 
 use super::Remedies;
-use crate::step::MOST_COMMANDS;
+use crate::step::MAX_COMMANDS;
 use crate::trial::{Change, Trial};
 use crate::{Command, Step, runbooks};
 
@@ -30,7 +30,7 @@ impl Remedies<'_> {
             return Trial::ask_doctor();
         };
         let mut steps = Vec::new();
-        for pool in pools.iter().take(MOST_COMMANDS) {
+        for pool in pools.iter().take(MAX_COMMANDS) {
             let mut own = Vec::new();
             if self.is_dispensable(&trial, pool) {
                 own = trial.take_with_room(disabling(pool)).unwrap_or_default();
@@ -104,7 +104,7 @@ impl Remedies<'_> {
         };
         let enabled = self.enabled_pools();
         let mut steps = Vec::new();
-        for &pool in pools.iter().take(MOST_COMMANDS) {
+        for &pool in pools.iter().take(MAX_COMMANDS) {
             let effect = protects_blocks_from(pool);
             let settings = enabled.iter().find(|enabled| enabled.name == pool);
             if let Some(change) = settings.and_then(|pool| self.reservation_of_other_blocks(pool)) {

@@ -12,7 +12,7 @@ use ipnet::IpNet;
 use super::Remedies;
 use super::cause::address;
 use crate::placement::FAMILIES;
-use crate::trial::{Change, MOST_RESERVED, Trial, check_reservation};
+use crate::trial::{Change, MAX_RESERVED, Trial, check_reservation};
 use crate::{Affected, Area, Problem, ProblemKind, Severity, Step, runbooks};
 
 impl Remedies<'_> {
@@ -136,12 +136,15 @@ impl Remedies<'_> {
                 .iter()
                 .any(|pool| nets.iter().any(|net| net.contains(&pool.cidr)))
         };
-        let choices = [IpNet::aggregate(&Vec::from_iter(networks)), blocks.clone()];
+        let choices = [
+            IpNet::aggregate(&networks.into_iter().collect::<Vec<_>>()),
+            blocks.clone(),
+        ];
         let mut choices = choices.into_iter().filter(|nets| !closes_a_pool(nets));
         let mut steps = match choices.find_map(|nets| trial.take(reserve(nets)).ok()) {
             Some(steps) => Step::achieving(steps, achieves),
             // A further pool may start waiting pods, which must not get these addresses.
-            None if (1..=MOST_RESERVED).contains(&exposed.len()) => {
+            None if (1..=MAX_RESERVED).contains(&exposed.len()) => {
                 let mut steps = trial.advise(
                     Change::reserve("nodes", exposed),
                     "keeps pods from getting the address of a node",
@@ -189,7 +192,7 @@ impl Remedies<'_> {
         let exposed = self.unreserved(self.service_addresses().into_iter());
         let mut steps = match exposed.len() {
             0 => return self.vacate(findings),
-            1..=MOST_RESERVED => self.reserve(
+            1..=MAX_RESERVED => self.reserve(
                 Change::reserve("services", exposed),
                 "protects the present Services",
             ),
@@ -203,12 +206,14 @@ impl Remedies<'_> {
     pub(super) fn pools_in_service_cidr(&self) -> Option<Problem> {
         let pools = self.pools_of_nodes();
         let ips = self.service_addresses().into_iter();
-        let shared = BTreeSet::from_iter(ips.filter_map(|ip| {
-            let pool = pool_for(ip, &pools)?;
-            let is_alone =
-                self.is_reserved(ip.into()) && !self.is_reserved(block_for(ip, &pool.pool)?.net());
-            is_alone.then_some(&pool.name)
-        }));
+        let shared: BTreeSet<_> = ips
+            .filter_map(|ip| {
+                let pool = pool_for(ip, &pools)?;
+                let is_alone = self.is_reserved(ip.into())
+                    && !self.is_reserved(block_for(ip, &pool.pool)?.net());
+                is_alone.then_some(&pool.name)
+            })
+            .collect();
         let cause =
             "pods and Services draw on one range, so a new Service may get the address of a pod";
         (!shared.is_empty()).then(|| Problem {

@@ -13,7 +13,7 @@ use super::Remedies;
 use super::cause::address;
 use crate::calico_node::restart_calico;
 use crate::restarts::{Restart, Restarts};
-use crate::step::MOST_COMMANDS;
+use crate::step::MAX_COMMANDS;
 use crate::trial::Harm;
 use crate::{Step, changes};
 
@@ -142,9 +142,9 @@ impl Remedies<'_> {
                 }
             }
         }
-        let has_more = removals.len() > MOST_COMMANDS;
+        let has_more = removals.len() > MAX_COMMANDS;
         let mut tunnel_steps = Vec::new();
-        for (node, steps) in removals.into_iter().take(MOST_COMMANDS) {
+        for (node, steps) in removals.into_iter().take(MAX_COMMANDS) {
             tunnel_steps.extend(steps);
             tunnel_steps.extend(restart_calico(
                 [node],

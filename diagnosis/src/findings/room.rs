@@ -105,7 +105,7 @@ fn by_namespace<'a>(
         }
     }
     let with_steps = |finding: &'a AnyFinding| {
-        let mut needed = BTreeSet::from_iter(&common);
+        let mut needed: BTreeSet<_> = common.iter().collect();
         needed.insert(own.get(finding.object.name.as_str())?);
         Some((
             finding,
@@ -127,7 +127,7 @@ fn failing_needs(facts: &Facts<'_>, survey: &mut Survey, finding: &AnyFinding) -
     let cache = facts.cache;
     let name = &finding.object.name;
     let (nodes, naming) = match finding.kind {
-        AnyFindingKind::NoPool => (Vec::from_iter(cache.live_nodes()), None),
+        AnyFindingKind::NoPool => (cache.live_nodes().collect::<Vec<_>>(), None),
         AnyFindingKind::NamespaceWithoutRoom => {
             let naming = Naming {
                 by: NamedBy::Namespace(name.clone()),
@@ -178,8 +178,10 @@ impl<'a> Remedies<'a> {
         let blocks = nodes.flat_map(|node| cache.allocations_of(node));
         let blocks = blocks
             .filter(|(_, block, slot)| slot.tunnel().is_none() && Family::of(block.cidr) == family);
-        let pools = BTreeSet::from_iter(blocks.map(|(_, block, _)| cache.pool_text(block.cidr)));
-        let pools = Vec::from_iter(pools.into_iter().map(String::from));
+        let pools: BTreeSet<_> = blocks
+            .map(|(_, block, _)| cache.pool_text(block.cidr))
+            .collect();
+        let pools: Vec<_> = pools.into_iter().map(String::from).collect();
         advice.end_borrowing(family, &pools, findings.len())
     }
 
@@ -196,7 +198,7 @@ impl<'a> Remedies<'a> {
             (None, Some(advice)) => {
                 let mut pools = enabled(self.facts.pools, family);
                 pools.retain(|p| p.pool.allows(Use::Tunnel));
-                let like = Vec::from_iter(pools.into_iter().map(|pool| pool.name));
+                let like: Vec<_> = pools.into_iter().map(|pool| pool.name).collect();
                 advice.add_pool(family, &like, findings.len(), "gives the tunnels room")
             }
         };

@@ -17,7 +17,7 @@ use crate::trial::{Trial, edit_pool};
 use crate::{Affected, Command, Lock, OperatorPresence, Step, changes, runbooks};
 
 /// Maximum number of addresses in one command.
-const MOST_NAMES: usize = 10;
+const MAX_NAMES: usize = 10;
 
 /// Returns the names of the objects that findings are about, each once.
 fn names<'f>(findings: &[&'f AnyFinding]) -> BTreeSet<&'f str> {
@@ -246,7 +246,7 @@ fn free_node_addresses(findings: &[&AnyFinding]) -> Vec<Step> {
 
 fn release_unowned(findings: &[&AnyFinding]) -> Vec<Step> {
     let ips: Vec<_> = findings.iter().copied().filter_map(address).collect();
-    first_steps(ips.chunks(MOST_NAMES).map(|ips| {
+    first_steps(ips.chunks(MAX_NAMES).map(|ips| {
         Step::run(
             "release the addresses, as the controller `loadbalancer` of calico-kube-controllers \
              would if it ran",

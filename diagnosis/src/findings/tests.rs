@@ -67,7 +67,7 @@ fn every_kind_has_a_cause_and_needs_a_person_only_if_it_fails_a_check() {
 #[test]
 fn a_thousand_nodes_are_one_problem_with_few_steps() {
     let missing = |n| finding(AnyFindingKind::TunnelMissing, &format!("n{n}"));
-    let findings = Vec::from_iter((0..1000).map(missing));
+    let findings: Vec<_> = (0..1000).map(missing).collect();
     let [problem] = &with_facts(&findings, problems)[..] else {
         panic!("not one problem");
     };
@@ -76,7 +76,7 @@ fn a_thousand_nodes_are_one_problem_with_few_steps() {
         (1000, QUOTED)
     );
     let programs = problem.steps.iter().flat_map(|step| &step.command);
-    let programs = Vec::from_iter(programs.map(|command| command.argv[0].as_str()));
+    let programs: Vec<_> = programs.map(|command| command.argv[0].as_str()).collect();
     assert_eq!(
         programs.join(" "),
         "kubectl kubectl kubectl kubectl kubectl ipamctl"

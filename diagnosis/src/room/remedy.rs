@@ -117,7 +117,10 @@ pub(super) fn plan<'a>(
             sides.push(other);
         }
     }
-    let pools = Vec::from_iter(sides.iter().flat_map(|side| side.key.pools.clone()));
+    let pools: Vec<_> = sides
+        .iter()
+        .flat_map(|side| side.key.pools.clone())
+        .collect();
     planner.unused = Unused::in_pools(facts, forecast, deserted, &pools);
     planner.plan(&sides, &pools);
     planner.plan

@@ -302,7 +302,7 @@ impl Shortage {
             .needs
             .keys()
             .map(|pods| facts.cache.node_text(pods.node));
-        Affected::of(BTreeSet::from_iter(nodes))
+        Affected::of(nodes.collect::<BTreeSet<_>>())
     }
 
     /// Returns the cause as a clause that does not say who is affected.
@@ -393,7 +393,7 @@ impl Shortage {
                 .splice(..0, required_by_tigera(facts, key.family));
             problem.evidence.extend(deleting_pools(facts, key.family));
         }
-        let own = BTreeSet::from_iter(self.namings.namespaces());
+        let own: BTreeSet<_> = self.namings.namespaces().collect();
         if !own.is_empty() && !self.full_nodes.is_empty() {
             problem.evidence.extend(users.others(&key.pools, &own));
         }

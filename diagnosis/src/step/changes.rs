@@ -11,11 +11,11 @@ use serde_json::{Value, json};
 use super::Command;
 
 fn ipamctl(words: &'static str) -> Command {
-    Command::of("ipamctl").words(words)
+    Command::new("ipamctl").words(words)
 }
 
 fn kubectl(words: &'static str) -> Command {
-    Command::of("kubectl").words(words)
+    Command::new("kubectl").words(words)
 }
 
 fn in_namespace(namespace: &str, words: &'static str) -> Command {
@@ -183,7 +183,7 @@ pub(crate) fn stop_operator(namespace: &str, pod: &str) -> Command {
 
 /// Gives a Helm release of the operator the values of a permit.
 pub fn permit(release: &str, namespace: &str, values: &str) -> Command {
-    Command::of("helm")
+    Command::new("helm")
         .words("upgrade")
         .value(release)
         .words("CHART -n")

@@ -201,7 +201,7 @@ impl Trial<'_> {
             let request = |need: &Need| (need.request(&host), need.family, host.labels.clone());
             requests.extend(needs.iter().map(request));
         }
-        let planned = Vec::from_iter(self.new_pools().map(|pool| pool.cidr));
+        let planned: Vec<_> = self.new_pools().map(|pool| pool.cidr).collect();
         self.apply(self.subject.capacity.excerpt(&requests, &planned))
     }
 
@@ -214,7 +214,7 @@ impl Trial<'_> {
                 }
                 Change::Release(_) | Change::Cool | Change::Configure(_) => {}
                 Change::FreeBlocks(cidrs) => {
-                    let cidrs = BTreeSet::from_iter(cidrs);
+                    let cidrs: BTreeSet<_> = cidrs.iter().collect();
                     capacity.remove_blocks(|block| cidrs.contains(&block.cidr.net()));
                 }
                 Change::Adopt => capacity = self.adopt_in(capacity),

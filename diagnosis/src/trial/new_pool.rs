@@ -299,7 +299,7 @@ impl NewPool {
             facts.group.api_version(),
             json!(self.name),
             self.cidr,
-            String::from_iter(settings)
+            settings.collect::<String>()
         )
     }
 

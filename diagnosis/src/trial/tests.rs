@@ -78,7 +78,11 @@ impl Shorthands for Cluster {
 
     fn first_block(self, used: usize) -> Self {
         let owner = |n| json!({"namespace": "ns", "pod": format!("10.0.0.{n}"), "node": "a"});
-        self.block("10.0.0.0/29", "a", &Vec::from_iter((0..used).map(owner)))
+        self.block(
+            "10.0.0.0/29",
+            "a",
+            &(0..used).map(owner).collect::<Vec<_>>(),
+        )
     }
 
     fn running(self, pods: usize) -> Self {

@@ -106,7 +106,9 @@ impl<'a> Subject<'a> {
         let cache = self.facts.cache;
         let tunnels = self.waiting_tunnels().iter();
         let tunnels = tunnels.filter(|(_, of_tunnel)| *of_tunnel == family);
-        let mut waiting = BTreeMap::from_iter(tunnels.map(|(node, _)| (cache.node_text(*node), 0)));
+        let mut waiting: BTreeMap<_, _> = tunnels
+            .map(|(node, _)| (cache.node_text(*node), 0))
+            .collect();
         for node in nodes_of_waiting_pods(&self.facts) {
             if self.facts.scope.of_node(node).is_none() {
                 *waiting.entry(cache.node_text(node)).or_default() += 1;

@@ -59,11 +59,10 @@ fn empty_blocks(facts: &Facts<'_>, before: &mut Capacity, host: &Host, need: &Ne
     };
     let request = need.request(host);
     let empty = before.withheld(&request, need.family, host.labels.clone(), NAMED, facts.now);
-    let empty = Vec::from_iter(
-        empty
-            .into_iter()
-            .map(|cidr| block_with_owner(facts.cache, cidr)),
-    );
+    let empty: Vec<_> = empty
+        .into_iter()
+        .map(|cidr| block_with_owner(facts.cache, cidr))
+        .collect();
     if empty.is_empty() {
         return String::new();
     }

@@ -185,7 +185,7 @@ fn end_pod(pod: &Pod<'_>, text: &str) -> Step {
 }
 
 fn read_log_of_calico_node(facts: &Facts<'_>) -> Step {
-    let DaemonSet { namespace, object } = DaemonSet::of(facts);
+    let DaemonSet { namespace, object } = DaemonSet::new(facts);
     Step::run(
         "see why calico-node fails; its first start usually creates the pool",
         Command::kubectl("logs -n").value(namespace).value(object),

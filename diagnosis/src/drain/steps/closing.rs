@@ -79,7 +79,7 @@ impl Plan<'_> {
         let warning = self.reopen().err().as_ref().map(no_way_back);
         let warning = warning.unwrap_or_default();
         let after = format!("Running pods keep their addresses. {warning}");
-        Some(Stage::of("", steps, &after))
+        Some(Stage::from_steps("", steps, &after))
     }
 
     /// Returns a namespace that names no pool, because an annotation overrides the CNI

@@ -54,7 +54,7 @@ impl Plan<'_> {
             Err(refusal) => return vec![Stage::refused(&refusal)],
         };
         if self.pool.is_managed {
-            steps.push(Stage::of("", &deletion, ""));
+            steps.push(Stage::from_steps("", &deletion, ""));
             return steps;
         }
         let preparation = if self.input.facts.calico.is_operator_managed() {
@@ -70,7 +70,7 @@ impl Plan<'_> {
                 return steps;
             }
         }
-        steps.push(Stage::of("", &deletion, &self.blocks_left_behind()));
+        steps.push(Stage::from_steps("", &deletion, &self.blocks_left_behind()));
         steps
     }
 

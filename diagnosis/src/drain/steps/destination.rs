@@ -46,7 +46,7 @@ fn growth_stage(shortage: Shortage, growth: Option<TriedGrowth>) -> Stage {
     };
     let Some(growth) = growth else {
         let text = "find other settings for a further pool, because a copy would not help";
-        return Stage::of(&why, &[Step::see(text, runbooks::ADD_POOL)], "");
+        return Stage::from_steps(&why, &[Step::see(text, runbooks::ADD_POOL)], "");
     };
     let achieves = if growth.is_enough {
         "makes room for all that has to move"
@@ -57,7 +57,7 @@ fn growth_stage(shortage: Shortage, growth: Option<TriedGrowth>) -> Stage {
         .target
         .map(|target| go_on_with(&target.name))
         .unwrap_or_default();
-    Stage::of(&why, &Step::achieving(growth.steps, achieves), &next)
+    Stage::from_steps(&why, &Step::achieving(growth.steps, achieves), &next)
 }
 
 fn go_on_with(pool: &str) -> String {
@@ -80,7 +80,7 @@ impl Plan<'_> {
                 .map(describe)
                 .collect::<Vec<_>>()
                 .join(" ");
-            steps.push(Stage::of(&findings, &group.steps, ""));
+            steps.push(Stage::from_steps(&findings, &group.steps, ""));
         }
         if !room.unprotected.is_empty() {
             let description = format!(

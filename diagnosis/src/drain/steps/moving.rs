@@ -131,7 +131,7 @@ impl<'a> Plan<'a> {
             !self.pool.is_closed && resident.loses_an_annotation() && !resident.members.is_empty()
         });
         all.extend(self.replaceable(Remedy::Restart));
-        let names = BTreeSet::from_iter(all.into_iter().map(|(_, name)| name));
+        let names: BTreeSet<_> = all.into_iter().map(|(_, name)| name).collect();
         let mut commands = Vec::new();
         for name in names.into_iter().filter(|name| self.can_roll_out(*name)) {
             commands.extend(roll_out(name));
@@ -173,12 +173,14 @@ impl<'a> Plan<'a> {
     /// Returns the step for the leaks of the pool, with the conditions of every release.
     fn release_leaks(&self) -> Option<Stage> {
         let cache = self.input.facts.cache;
-        let ips = Vec::from_iter(
-            self.residents_with(Remedy::Leaked)
-                .flat_map(|r| &r.addresses),
-        );
+        let ips: Vec<_> = self
+            .residents_with(Remedy::Leaked)
+            .flat_map(|r| &r.addresses)
+            .collect();
         let allocations = ips.iter().flat_map(|ip| cache.allocations_at(**ip));
-        let leaks = Vec::from_iter(allocations.filter_map(|(at, ..)| self.forecast.leak(at)));
+        let leaks: Vec<_> = allocations
+            .filter_map(|(at, ..)| self.forecast.leak(at))
+            .collect();
         let chunks = ips.chunks(ADDRESSES_PER_COMMAND);
         let mut commands = chunks.map(|ips| changes::release().values(ips));
         let text = Remedy::Leaked.text();
@@ -189,7 +191,7 @@ impl<'a> Plan<'a> {
         if is_permitted {
             steps.extend(commands.map(|command| Step::run("release the next ones", command)));
         }
-        Some(Stage::of("", &steps, ""))
+        Some(Stage::from_steps("", &steps, ""))
     }
 
     /// Returns the step for a remedy, if anything needs it.

@@ -20,7 +20,13 @@ pub(super) struct UnreadyNodes<'a>(BTreeSet<&'a str>);
 
 impl fmt::Display for UnreadyNodes<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let names = Vec::from_iter(self.0.iter().copied().take(NAMED)).join(", ");
+        let names = self
+            .0
+            .iter()
+            .copied()
+            .take(NAMED)
+            .collect::<Vec<_>>()
+            .join(", ");
         match self.0.len() {
             1 => write!(f, "node {names} is not ready"),
             count if count <= NAMED => write!(f, "the nodes {names} are not ready"),
@@ -43,7 +49,7 @@ impl<'a> Plan<'a> {
                 runs_calico_node && facts.host.is_not_ready
             })
         });
-        let names = BTreeSet::from_iter(stalling.map(|node| cache.node_text(node)));
+        let names: BTreeSet<_> = stalling.map(|node| cache.node_text(node)).collect();
         (!names.is_empty()).then_some(UnreadyNodes(names))
     }
 
@@ -77,7 +83,7 @@ impl<'a> Plan<'a> {
             );
             is_cured_by_rollout && !resident.members.is_empty()
         });
-        let names = BTreeSet::from_iter(needs_rollout.filter_map(|r| r.workload_name()));
+        let names: BTreeSet<_> = needs_rollout.filter_map(|r| r.workload_name()).collect();
         let held = self.held_workloads();
         let rolling = names.into_iter().filter(|name| rolls(name.workload));
         let steps = rolling.filter_map(|name| {

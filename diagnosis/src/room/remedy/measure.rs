@@ -14,7 +14,7 @@ use crate::trial::{Change, NewPool, Refusal, Setting, Trial};
 use crate::{Facts, Step, changes};
 
 /// Maximum number of disabled pools that are tried.
-const MOST_DISABLED: usize = 8;
+const MAX_DISABLED: usize = 8;
 
 /// Something that gives pods room.
 #[derive(Clone, Debug)]
@@ -232,5 +232,5 @@ fn disabled_pools(facts: &Facts<'_>, family: Family) -> Vec<String> {
     }
     pools.sort();
     let names = pools.into_iter().map(|(_, name)| name);
-    names.take(MOST_DISABLED).collect()
+    names.take(MAX_DISABLED).collect()
 }

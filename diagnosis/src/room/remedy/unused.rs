@@ -29,7 +29,7 @@ struct DesertedBlock {
 pub(in crate::room) struct DesertedBlocks(BTreeMap<String, Vec<DesertedBlock>>);
 
 impl DesertedBlocks {
-    pub(crate) fn of(facts: &Facts<'_>, forecast: &Forecast<'_>) -> Self {
+    pub(crate) fn new(facts: &Facts<'_>, forecast: &Forecast<'_>) -> Self {
         let cache = facts.cache;
         let mut found = Self::default();
         let mut add = |cidr: IpNet, node: &str, has_leaks: bool, kept: Option<Kept>| {
@@ -104,9 +104,9 @@ impl<'a> Unused<'a> {
     /// Returns the ways to release it, the shortest first.
     pub(super) fn candidates(&self) -> Vec<Vec<Measure>> {
         let release = || Measure::Release(self.leaks.iter().map(|leak| leak.ip).collect());
-        let all = Vec::from_iter(self.blocks.iter().map(|block| block.cidr));
+        let all: Vec<_> = self.blocks.iter().map(|block| block.cidr).collect();
         let empty = self.blocks.iter().filter(|block| !block.has_leaks);
-        let empty = Vec::from_iter(empty.map(|block| block.cidr));
+        let empty: Vec<_> = empty.map(|block| block.cidr).collect();
         let mut candidates = Vec::new();
         if !self.leaks.is_empty() {
             candidates.push(vec![release()]);
@@ -133,7 +133,7 @@ impl<'a> Unused<'a> {
                 "unused block belongs",
                 "unused blocks belong",
             );
-            let nodes = Affected::of(BTreeSet::from_iter(freed.map(|block| &block.node)));
+            let nodes = Affected::of(freed.map(|block| &block.node).collect::<BTreeSet<_>>());
             evidence.push(format!("{blocks} to deleted nodes: {}", nodes.phrase(3)));
         }
         let leaked = quantity(self.leaks.len(), "address is", "addresses are");
