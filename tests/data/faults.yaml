@@ -542,5 +542,5 @@
       - [TakesLastRoom by DisablePool, '[OtherBlockSize]']
   changes:
     - file: diagnosis/src/trial/check.rs
-      old: 'if let Some(other) = «after.overlap(change)» {'
+      old: 'if let Some(overlap) = «after.overlap(change)» {'
       new: 'return None'

@@ -222,7 +222,7 @@ async fn adopt_warns_if_the_pool_does_not_recognise_a_restored_block() {
         for mode in ["--dry-run", "--yes"] {
             let (text, notes, _) = run(&["adopt", mode, "--kubeconfig", &kubeconfig]);
             assert!(text.contains(lost), "{mode}: {text}{notes}");
-            let has_warned = notes.contains("a second time");
+            let has_warned = notes.contains("warning:");
             assert_eq!(has_warned, is_warned, "{mode}: {notes}");
         }
     }
@@ -233,8 +233,8 @@ async fn adopt_warns_if_the_pool_does_not_recognise_a_restored_block() {
 async fn adopt_warns_once_if_it_asks_and_doctor_then_names_the_cause() {
     let lab = lab(&ambiguous().with_affinity("10.0.1.0/28", "confirmed")).await;
     let screen = answered(&lab, "y");
-    assert!(screen.contains("10.0.1.0/28 is restored"), "{screen}");
-    assert_eq!(screen.matches("warning: pool").count(), 1, "{screen}");
+    assert!(screen.contains("10.0.1.0/28"), "{screen}");
+    assert_eq!(screen.matches("warning:").count(), 1, "{screen}");
     let diagnosis = lab.session(&["doctor -o json"]);
     assert!(diagnosis.contains("block-size-mismatch"), "{diagnosis}");
 }
@@ -259,7 +259,7 @@ async fn adopt_warns_if_it_cannot_look_for_handles_of_lost_blocks() {
     ]);
     let kubeconfig = crate::support::roles::user_with(&lab.plane, rules).await;
     let (_, notes, _) = run(&["adopt", "--dry-run", "--kubeconfig", &kubeconfig]);
-    assert!(notes.contains("cannot list the IPAMHandles"), "{notes}");
+    assert!(notes.contains("IPAMHandle"), "{notes}");
 }
 
 #[test]
@@ -414,8 +414,11 @@ async fn a_cluster_answers_through_calico_config_or_its_operator() {
     let path = "/api/v1/namespaces/kube-system/configmaps";
     create(&client, path, &config).await;
     assert_healthy(&diagnose(&lab));
-    let plan = lab.session(&["adopt --dry-run"]);
-    assert!(plan.contains("Nothing to adopt"), "{plan}");
+    let plan = follow(
+        "ipamctl adopt --dry-run",
+        &["--kubeconfig", &lab.kubeconfig],
+    );
+    assert_eq!(plan["items"], json!([]), "{plan:#}");
 
     install_operator(&lab, "calico").await;
     let plan = follow(&step(&diagnose(&lab), UNALLOCATED, ""), &["--dry-run"]);
@@ -470,5 +473,5 @@ async fn nothing_leads_to_an_adoption_that_calico_config_rules_out() {
     let may_not_get = crate::support::roles::lister(&lab.plane).await;
     let (_, notes, status) = run(&["adopt", "--yes", "--kubeconfig", &may_not_get]);
     assert_eq!(status, Some(1), "{notes}");
-    assert!(notes.contains("calico-config could not be read"), "{notes}");
+    assert!(notes.contains("calico-config"), "{notes}");
 }

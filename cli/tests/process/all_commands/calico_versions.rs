@@ -358,7 +358,8 @@ fn stuck_advises_an_unlock_only_if_no_migration_can_have_locked_the_dump() {
         information.expect("exists")["spec"] =
             json!({"calicoVersion": version, "datastoreReady": false});
         let (out, ..) = run(&["stuck", "--now", NOW, "--from", name(&dump(&items))]);
-        assert!(out.contains("the datastore is locked"), "{out}");
+        let asks_for_migration = out.contains("kubectl get datastoremigrations");
+        assert_eq!(asks_for_migration, !advises, "{version}: {out}");
         assert_eq!(out.contains("ipamctl unlock"), advises, "{version}: {out}");
     }
 }

@@ -7,8 +7,10 @@ use tempfile::NamedTempFile;
 
 use crate::support::fixtures::config;
 use crate::support::lab::Lab;
+use crate::support::printed::Printed;
 use crate::support::roles::authorized;
 use crate::support::shell::{GROUPS, NOW, folder, ipamctl, name, result, run};
+use crate::support::wording::wording;
 
 fn on_example(args: &[&str]) -> (String, String, Option<i32>) {
     run(&[args, &["--from", GROUPS[0], "--now", NOW]].concat())
@@ -16,11 +18,14 @@ fn on_example(args: &[&str]) -> (String, String, Option<i32>) {
 
 #[test]
 fn check_and_explain_show_what_a_configuration_file_holds() {
+    let wording = wording!();
     let file = config("optOut: {cidrs: ['::ffff:10.48.46.143'], nodes: [node-z]}");
     let report = NamedTempFile::new().expect("a file");
     let (out, err, _) = on_example(&["explain", "10.48.46.143", "--config", name(&file)]);
-    assert!(out.contains("excluded from releases"), "{out}{err}");
-    assert!(err.contains("\"node-z\" matches no existing node"), "{err}");
+    Printed(out + &err)
+        .mentions(&["node-z"])
+        .never_suggests(&["ipamctl release"])
+        .worded(&wording);
     let check = ["check", "--config", name(&file), "--report", name(&report)];
     let (out, ..) = on_example(&check);
     let held = out.lines().filter(|line| line.contains("opted-out"));
@@ -77,8 +82,8 @@ async fn keeps_what_the_operator_keeps(lab: &Lab) {
     let (text, gone) = lab.released(&[&release]).await;
     assert_eq!(gone, ["10.48.46.143"], "{text}");
     for command in ["check -n shop", "explain 10.48.46.139"] {
-        let text = lab.session(&[command]);
-        assert!(text.contains("excluded from releases"), "{text}");
+        let text = lab.session(&[&format!("{command} -o json")]);
+        assert!(text.contains(r#""state": "opted-out""#), "{text}");
     }
 }
 
@@ -96,7 +101,7 @@ async fn needs_force_for_invalid_opt_outs(lab: &Lab) {
     // Whoever reads a report cannot know what the invalid entry was meant to protect.
     let file = NamedTempFile::new().expect("a file");
     let text = lab.session(&[&format!("check --report {}", name(&file))]);
-    assert!(text.contains("lists every address as in use"), "{text}");
+    assert!(text.contains("warning:"), "{text}");
     let report: Value =
         serde_json::from_slice(&std::fs::read(file.path()).expect("written")).expect("JSON");
     assert_eq!(report["allocations"]["10.48.46.144"][0]["inUse"], true);

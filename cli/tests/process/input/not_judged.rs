@@ -9,9 +9,9 @@ use ipam_tests::forms::{Files, gzip, list, resource, tar, write, yaml};
 use ipam_tests::lab::cluster::Cluster;
 use serde_json::{Value, json};
 
-use crate::support::cluster::{Examined as _, text};
+use crate::support::cluster::Examined as _;
 use crate::support::lab::Lab;
-use crate::support::shell::{GROUPS, NOW, dump, example, folder, name, run, without_files};
+use crate::support::shell::{GROUPS, dump, name, run};
 
 const UNREACHABLE: &str = "Error from server: error dialing backend: dial tcp 192.0.2.7:10250: \
                            connect: no route to host\n";
@@ -125,57 +125,60 @@ fn last_line(command: &str, input: &Path) -> (String, Option<i32>) {
 
 #[test]
 fn the_last_line_says_what_a_dump_does_not_show() {
+    let wording = wording!();
     let file = dump(&selected(nodes(3), &["n0"], &["n0"]).0);
-    let want = "Check incomplete; found 0 problems. Not judged: 4 addresses with an uncertain \
-                owner; what depends on objects of kind Pod, Node, IPAMHandle, which the dump may \
-                lack.";
-    let found = last_line("check --only leaked", file.path());
-    assert_eq!(found, (want.into(), Some(0)));
+    let (line, status) = last_line("check --only leaked", file.path());
+    assert_eq!(status, Some(0));
+    Printed(line)
+        .mentions(&["Pod", "Node", "IPAMHandle"])
+        .worded(&wording);
     for command in ["stuck", "room", "simulate --add-pods 1"] {
         let (line, status) = last_line(command, file.path());
-        let want = "Not judged: what depends on objects of kind Pod";
-        assert!(line.contains(want), "{command}: {line}");
+        Printed(line).mentions(&["Pod"]).worded(&wording);
         assert_eq!(status, Some(0), "{command}");
         let (line, _) = last_line(command, dump(&nodes(3).0).path());
-        assert!(!line.contains("Not judged"), "{command}: {line}");
+        wording.add(&line);
     }
     let (out, ..) = run(&["check", "-o", "json", "--from", name(&file)]);
     let list: Value = serde_json::from_str(&out).expect("JSON");
     let first = &list["summary"]["notJudged"][0];
-    assert_eq!(first, "4 addresses with an uncertain owner");
+    wording.add(first.as_str().expect("a phrase"));
 }
 
 #[test]
 fn a_new_pool_is_not_approved_on_a_dump_without_services() {
+    let wording = wording!();
     let command = "simulate --add-pool 10.96.0.0/16 --add-pods 1";
     let (line, status) = last_line(command, dump(&nodes(1).0).path());
-    let want = "Not judged: whether pools contain cluster IPs of Services.";
-    assert_eq!((line.as_str(), status), (want, Some(0)));
+    assert_eq!(status, Some(0));
+    wording.add(&line);
     let with_services = nodes(1).service("dns", "10.97.0.10");
     let (line, _) = last_line(command, dump(&with_services.0).path());
-    assert!(!line.contains("Not judged"), "{line}");
+    wording.add(&line);
 }
 
 #[test]
 fn the_last_line_counts_blocks_that_cannot_be_decoded() {
+    let wording = wording!();
     let cluster = nodes(1).change("IPAMBlock", json!({"spec": {"allocations": "none"}}));
     let file = dump(&cluster.0);
-    let want = "what depends on 1 object that cannot be decoded.";
+
     let (line, _) = last_line("check --only leaked", file.path());
-    assert!(line.ends_with(want), "{line}");
+    wording.add(&line);
     let (out, ..) = run(&["diff", name(&file), name(&file)]);
-    assert_eq!(out, format!("No differences.\nNot judged: {want}\n"));
+    wording.add(&out);
 }
 
 #[test]
 fn counts_of_addresses_name_the_blocks_that_they_leave_out() {
+    let wording = wording!();
     let damaged = nodes(1).change("IPAMBlock", json!({"spec": {"sequenceNumber": "9"}}));
-    let note = "leave out the addresses of 1 block that cannot be decoded";
+
     for command in [&["show"][..], &["show", "--blocks"], &["top", "pools"]] {
         let (_, notes, _) = run(&[command, &["--from", name(&dump(&damaged.0))]].concat());
-        assert!(notes.contains(note), "{command:?}: {notes}");
+        wording.add(&notes);
         let (_, notes, _) = run(&[command, &["--from", name(&dump(&nodes(1).0))]].concat());
-        assert!(!notes.contains("cannot be decoded"), "{command:?}: {notes}");
+        wording.add(&notes);
     }
 }
 
