@@ -39,7 +39,7 @@ impl Step {
     }
 
     /// Reads a remedy of `stuck` or `explain`, which has its commands between backticks. The steps
-    /// end where the remedy refers to a runbook.
+    /// end where the remedy refers to a runbook, unless that is an aside in parentheses.
     pub fn from_remedy(remedy: &str) -> Vec<Self> {
         let mut steps = Vec::new();
         let mut next = Self::default();
@@ -52,7 +52,8 @@ impl Step {
                 continue;
             }
             next.text += part;
-            if part.contains(RUNBOOKS) {
+            let is_link = |word: &str| word.contains(RUNBOOKS) && !word.contains(')');
+            if part.split(' ').any(is_link) {
                 steps.push(next);
                 break;
             }
