@@ -410,7 +410,7 @@ fn bad_and_contradictory_arguments_are_refused() {
     refuses(
         Some(&small()),
         &[
-            ("simulate --disable-pool q", "the pools are p (10.0.0.0/27)"),
+            ("simulate --disable-pool q", "10.0.0.0/27"),
             ("simulate --add-pool 10.0.0.0/16", "overlaps pool p"),
             ("simulate --add-pool p=10.1.0.0/16", "pool p exists"),
             ("simulate --add-pool 127.1.0.0/16", "the loopback range"),

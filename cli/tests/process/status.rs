@@ -17,6 +17,7 @@ use tokio::net::TcpListener;
 use tokio::task::spawn_blocking;
 
 use crate::support::shell::{ipamctl, result};
+use crate::support::wording::wording;
 
 /// A pool of two addresses, both of which pods have.
 const FULL: &str = "node a\npool p 10.0.0.0/31\npod ns/x on a ips 10.0.0.0\n\
@@ -64,10 +65,12 @@ async fn with_admin_port<T>(script: &str, client: impl AsyncFnOnce(String) -> T)
 
 #[tokio::test]
 async fn the_verdict_on_the_cluster_comes_first_and_leaves_the_exit_status_alone() {
+    let wording = wording!();
     let roomy = FULL.replace("10.0.0.0/31", "10.0.0.0/26");
     let (text, code) = status_after(&roomy).await;
-    assert!(text.starts_with("IPAM is healthy.\n"), "{text}");
-    assert!(text.ends_with("All conditions are normal.\n"), "{text}");
+    wording.add(text.lines().next().expect("a verdict"));
+    let all_clear = text.lines().last().expect("a line").to_owned();
+    wording.add(&all_clear);
     assert_eq!(code, Some(0));
 
     let hanging = format!("{FULL}pod ns/late on a created 5m");
@@ -77,12 +80,12 @@ async fn the_verdict_on_the_cluster_comes_first_and_leaves_the_exit_status_alone
         (conflict, "10.0.0.0", "kubectl delete pod"),
     ] {
         let (text, code) = status_after(&script).await;
-        assert!(text.starts_with("IPAM is not healthy"), "{text}");
+        wording.add(text.lines().next().expect("a verdict"));
         for part in [affected, "ipamctl doctor"] {
             assert!(text.contains(part), "no {part}: {text}");
         }
         assert!(!text.contains(remedy), "no step comes from a port: {text}");
-        assert!(!text.contains("All conditions are normal"), "{text}");
+        assert!(!text.contains(&all_clear), "{text}");
         assert_eq!(code, Some(0), "it is about the operator");
     }
 }

@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use crate::support::shell::{
     GROUPS, LATER, NOW, dump, example, golden, goldens, name, repo, run, session, without_files,
 };
+use crate::support::wording::wording;
 
 pub const SHOW: [&str; 14] = [
     "show",
@@ -275,20 +276,13 @@ fn explain_agrees_with_check() {
 
 #[test]
 fn explain_honours_the_leak_grace_period() {
-    let release = |grace: &str| {
+    let wording = wording!();
+    for grace in ["90s", "0s"] {
         let args = ["explain", "10.48.7.10", "--from", GROUPS[0], "--now", NOW];
-        let (out, _, _) = run(&[&args[..], &["--leak-grace-period", grace]].concat());
-        let line = out.lines().find(|line| line.starts_with("Released:"));
-        line.expect("leaked").replace("Released:     ", "")
-    };
-    assert_eq!(
-        release("90s"),
-        "only by an operator in enforce mode, 1 min 30 s after it first saw the leak"
-    );
-    assert_eq!(
-        release("0s"),
-        "not automatically: with a leak grace period of 0, the operator keeps leaks"
-    );
+        let (out, _, _) = run(&[&args[..], &["--leak-grace-period", grace, "-o", "json"]].concat());
+        let list: Value = serde_json::from_str(&out).expect("JSON");
+        wording.add(list["items"][0]["release"].as_str().expect("leaked"));
+    }
 }
 
 #[test]
