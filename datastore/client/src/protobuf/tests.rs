@@ -27,7 +27,7 @@ const NUMBERS: &str = "
     PodStatus: phase=1 conditions=2 hostIP=5 podIP=6 containerStatuses=8 podIPs=12
     PodStatus: initContainerStatuses=10 ephemeralContainerStatuses=13
     NodeStatus: addresses=5 volumesInUse=9 allocatable=2 conditions=4
-    conditions: type=1 status=2
+    conditions: type=1 status=2 lastTransitionTime=4
     podIPs: ip=1
     addresses: type=1 address=2
     containerStatuses: name=1 state=2 lastState=3
@@ -80,7 +80,11 @@ fn encoded(parent: &str, object: &Value) -> Vec<u8> {
 fn encoded_field(name: &str, number: u64, value: &Value) -> Vec<u8> {
     let integer = |number: u64, value: u64| [varint(number << 3), varint(value)].concat();
     match value {
-        Value::String(time) if name.ends_with("Timestamp") || name.ends_with("At") => {
+        Value::String(time)
+            if ["Timestamp", "At", "Time"]
+                .iter()
+                .any(|end| name.ends_with(end)) =>
+        {
             let time = chrono::DateTime::parse_from_rfc3339(time).expect("a time");
             field(number, &integer(1, time.timestamp() as u64))
         }
@@ -154,7 +158,8 @@ fn examples() -> [(Schema, &'static str, Value); 2] {
             "podIPs": [{"ip": "10.0.0.1"}, {"ip": "fd00::1"}], "containerStatuses": containers,
             "initContainerStatuses": [containers[1], containers[0]],
             "ephemeralContainerStatuses": [containers[2]],
-            "conditions": [{"type": "PodReadyToStartContainers", "status": "False"}]}});
+            "conditions": [{"type": "PodReadyToStartContainers", "status": "False",
+                "lastTransitionTime": "2026-11-01T00:00:09Z"}]}});
     let node = json!({"metadata": metadata,
         "spec": {"podCIDR": "10.1.0.0/24", "podCIDRs": ["10.1.0.0/24", "fd01::/64"],
             "providerID": "TEXT", "taints": [
