@@ -67,10 +67,13 @@ impl Step {
         self
     }
 
-    /// Adds what a person must make sure of first.
+    /// Adds what a person must make sure of first, unless the step has that condition already.
     #[must_use]
     pub fn after_checking(mut self, that: impl Into<String>) -> Self {
-        self.conditions.push(that.into());
+        let that: String = that.into();
+        if !self.conditions.contains(&that) {
+            self.conditions.push(that);
+        }
         self
     }
 

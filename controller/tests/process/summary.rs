@@ -133,7 +133,8 @@ fn text_and_json_say_what_the_circuit_breaker_holds_and_what_to_do() {
         assert_eq!(Vec::from_iter(addresses), leaks, "{mode}");
         let breaker = &document["summary"]["breaker"];
         assert_eq!([&breaker["held"], &breaker["total"]], [120, 121], "{mode}");
-        let command = &breaker["steps"][0]["command"]["argv"];
+        let steps = breaker["steps"].as_array().expect("a list");
+        let command = &steps.last().expect("a step")["command"]["argv"];
         assert_eq!(*command, json!(["ipamctl", "release", "--all-leaked"]));
 
         let lifted = json(&format!("{mode} --brake-max-share 1"));

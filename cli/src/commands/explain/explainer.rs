@@ -181,6 +181,11 @@ impl Explainer<'_> {
 
     /// Adds who uses an address that nobody has allocated.
     fn add_users(&self, out: &mut ExplainedAddress, users: &[AddressUser<'_>]) {
+        // A pod with a stale status is no user, but there is advice for its address.
+        let steps = self.unallocated.get(&out.ip);
+        if let Some(steps) = steps {
+            out.advise(steps.clone(), self.target);
+        }
         if users.is_empty() {
             return;
         }
@@ -196,9 +201,7 @@ impl Explainer<'_> {
         if out.is_assignable || out.verdict == Verdict::Cooling.kind() {
             out.obstacles.push(conflict.into());
         }
-        if let Some(steps) = self.unallocated.get(&out.ip) {
-            out.advise(steps.clone(), self.target);
-        } else if out.is_assignable && users.iter().any(|user| user.is_external()) {
+        if steps.is_none() && out.is_assignable && users.iter().any(|user| user.is_external()) {
             let step = Step::ask_doctor("get the steps that keep pods from getting the address");
             out.advise(vec![step], self.target);
         }

@@ -15,6 +15,8 @@ const MAX_LISTED: usize = 8;
 /// The future of the leaks of a cluster.
 pub(super) struct Outlook<'a> {
     forecast: Forecast<'a>,
+    /// The leaks among the explained addresses.
+    explained: Vec<Leak>,
     scope: ReleaseScope,
     /// The grace periods of the operator, or else those of the options.
     limits: GracePeriods,
@@ -25,22 +27,19 @@ pub(super) struct Outlook<'a> {
 /// Which leaks a suggested release covers.
 enum ReleaseScope {
     /// The explained leaks, by their addresses.
-    Listed(Vec<Leak>),
+    Listed,
     /// What this form of `release --all-leaked` selects, and confirms after two minutes.
     Selected(Command),
 }
 
 impl ReleaseScope {
-    fn new(loaded: &Loaded, forecast: &Forecast<'_>, target: &ExplainTarget) -> Self {
+    fn new(loaded: &Loaded, explained: &[Leak], target: &ExplainTarget) -> Self {
         if let ExplainTarget::Node(node) = target {
             let name = loaded.cache.node_text(*node);
             return Self::Selected(Forecast::release_all().words("--node").value(name));
         }
-        let ips = target.addresses(loaded);
-        let mut explained = forecast.leaks().to_vec();
-        explained.retain(|leak| ips.contains(&leak.ip));
         if explained.len() <= MAX_LISTED {
-            Self::Listed(explained)
+            Self::Listed
         } else {
             Self::Selected(Forecast::release_all())
         }
@@ -77,9 +76,13 @@ impl<'a> Outlook<'a> {
             .with_calico(&loaded.cache, loaded.dump.settings, now)
             .with_invalid_config(loaded.has_invalid_config())
             .with_guard(loaded.release_guard());
+        let ips = target.addresses(loaded);
+        let mut explained = forecast.leaks().to_vec();
+        explained.retain(|leak| ips.contains(&leak.ip));
         Self {
             by_namespace,
-            scope: ReleaseScope::new(loaded, &forecast, target),
+            scope: ReleaseScope::new(loaded, &explained, target),
+            explained,
             forecast,
             limits: operator.state().map_or(given, |state| state.grace),
         }
@@ -132,17 +135,14 @@ impl<'a> Outlook<'a> {
 
     /// Returns the steps for a leak, together with the other explained leaks that share its fate.
     fn steps(&self, leak: &Leak) -> Vec<Step> {
+        let alike: Vec<&Leak> = self
+            .explained
+            .iter()
+            .filter(|other| other.fate == leak.fate)
+            .collect();
         match &self.scope {
-            ReleaseScope::Listed(explained) => {
-                let alike: Vec<&Leak> = explained
-                    .iter()
-                    .filter(|other| other.fate == leak.fate)
-                    .collect();
-                self.forecast.steps_for_addresses(leak.fate, &alike)
-            }
-            ReleaseScope::Selected(command) => {
-                self.forecast.steps_with(leak.fate, &[leak], command)
-            }
+            ReleaseScope::Listed => self.forecast.steps_for_addresses(leak.fate, &alike),
+            ReleaseScope::Selected(command) => self.forecast.steps_with(leak.fate, &alike, command),
         }
     }
 
