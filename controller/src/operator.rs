@@ -120,6 +120,7 @@ impl Operator {
             awaits_hints: false,
         };
         new.view.cluster_guid.clone_from(&config.cluster_guid);
+        new.index_repair.is_off = config.index_repair == IndexRepairMode::Off;
         new.view.hints.stated = config.assigned_by;
         new
     }
@@ -130,9 +131,10 @@ impl Operator {
         if self.config.mode != config.mode {
             self.ledger.forget_shown();
         }
-        if self.config.index_repair == IndexRepairMode::Off {
+        if self.index_repair.is_off {
             self.index_repair.expire();
         }
+        self.index_repair.is_off = config.index_repair == IndexRepairMode::Off;
         self.config = config.clone();
         self.view.cluster_guid.clone_from(&config.cluster_guid);
         if self.view.hints.stated != config.assigned_by {

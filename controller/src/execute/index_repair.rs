@@ -47,6 +47,8 @@ pub struct IndexRepair {
     findings: BTreeMap<AnyFinding, Time>,
     /// Wall-clock time at which the last audit ended; `None` before the first one.
     pub at: Option<Time>,
+    /// Whether the configuration has switched audits off.
+    pub(crate) is_off: bool,
     /// Monotonic time at which the next audit is due; `None` means at once.
     next: Option<Time>,
     /// Whether the next audit is a retry, which must not be early.

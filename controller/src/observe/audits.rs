@@ -22,6 +22,8 @@ impl Observer {
     /// findings and some examples.
     pub fn observe_audit(&mut self, index_repair: &IndexRepair, new: &BTreeSet<AnyFindingKind>) {
         self.counters.forbidden.remove(&ActionKind::Audit);
+        // The next pass publishes all findings, and not only the conflicts.
+        self.counted = None;
         for kind in new.iter().copied() {
             let found: Vec<&AnyFinding> =
                 index_repair.findings().filter(|f| f.kind == kind).collect();
@@ -162,8 +164,12 @@ pub(super) fn conflicts(state: &StateSnapshot<'_>) -> Samples {
     let mut out = Samples::default();
     let index_repair = state.index_repair;
     let watched = &state.view.conflicts;
-    let is_checked =
-        watched.is_checked() || (index_repair.at.is_some() && !watched.has_unreadable());
+    let is_checked = if index_repair.at.is_some() {
+        !watched.has_unreadable()
+    } else {
+        // With audits, all kinds of findings appear together after the first one.
+        index_repair.is_off && watched.is_checked()
+    };
     for kind in conflicts::KINDS.map(AnyFindingKind::Basic) {
         let n = index_repair.findings().filter(|f| f.kind == kind).count();
         if n > 0 || is_checked {
