@@ -9,9 +9,11 @@ use ipam_tests::forms::{Files, gzip, list, resource, tar, write, yaml};
 use ipam_tests::lab::cluster::Cluster;
 use serde_json::{Value, json};
 
-use crate::support::cluster::Examined as _;
+use crate::support::cluster::{Examined as _, text};
 use crate::support::lab::Lab;
-use crate::support::shell::{GROUPS, dump, name, run};
+use crate::support::printed::Printed;
+use crate::support::shell::{GROUPS, NOW, dump, example, folder, name, run, without_files};
+use crate::support::wording::wording;
 
 const UNREACHABLE: &str = "Error from server: error dialing backend: dial tcp 192.0.2.7:10250: \
                            connect: no route to host\n";
