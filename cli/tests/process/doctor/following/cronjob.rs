@@ -131,10 +131,11 @@ impl<'a> Monitor<'a> {
     fn assert_job(&self, status: i32, operator: &str) -> Printed {
         let job = job();
         let args = job["template"]["spec"]["containers"][0]["args"].as_array();
-        let mut args: Vec<&str> = args.expect("a list").iter().map(text).collect();
+        let args: Vec<&str> = args.expect("a list").iter().map(text).collect();
         let (log, found) = self.run(&args);
         assert_eq!(found, Some(status), "{log}");
-        args.extend(["-o", "json"]);
+        // The Job has an output format of its own, and the option cannot be repeated.
+        let args = ["doctor", "-o", "json"];
         let done = ipamctl(&args).env("KUBECONFIG", &self.kubeconfig).output();
         let (json, ..) = result(&done.expect("runs"));
         let list: Value = serde_json::from_str(&json).expect("JSON");
