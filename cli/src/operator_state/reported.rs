@@ -12,10 +12,6 @@ use serde_json::Value;
 const MAX_CONDITIONS: usize = 40;
 const MAX_CHARACTERS: usize = 2000;
 
-/// The message that version 251a9ad gives the condition `OtherCollectorActive` in both states.
-const MESSAGE_OF_251A9AD: &str =
-    "Calico's own controller is configured to collect leaks too: its rules are rougher than these";
-
 /// The status of a replica. Fields that its version lacks are empty.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
@@ -117,14 +113,16 @@ impl Reported {
     }
 
     /// Returns the message that Calico still cleans up deleted nodes, for which no published
-    /// version has a field. In its normal state, the condition has a message only in that case.
+    /// version has a field. So these words of the message must not change.
     pub(crate) fn caveat(&self) -> Option<&str> {
         let found = self
             .conditions
             .iter()
             .find(|c| c.name == Condition::OTHER_COLLECTOR && c.is_normal())?;
-        let is_caveat = !["", MESSAGE_OF_251A9AD].contains(&found.message.as_str());
-        is_caveat.then_some(&found.message)
+        found
+            .message
+            .contains("deleted node")
+            .then_some(&found.message)
     }
 
     /// Returns the numbers of the circuit breaker, if it is engaged.
