@@ -123,7 +123,7 @@ async fn leak_behind_a_lost_event_is_released_after_one_list() {
     let (_, page) = block_in_place(|| get(&address, "/metrics")).expect("answers");
     let counted: Vec<&str> = page
         .lines()
-        .filter(|line| line.contains("contradicted") && !line.ends_with(" 0"))
+        .filter(|line| line.contains(r#"reason="contradicted""#) && !line.ends_with(" 0"))
         .collect();
     let series = r#"ipam_operator_watch_relists_total{kind="pod",reason="contradicted"} 1"#;
     assert_eq!(counted, [series]);
