@@ -170,6 +170,11 @@ fn agrees_with_the_full_read(kubeconfig: &str, commands: &[&str], is_narrow: boo
             !is_narrow || !out.contains("any running pod or node\n"),
             "{out}"
         );
+        // A narrow read lists no Events, and says so.
+        let out = out.replace(
+            "but it is unknown what the Events report",
+            "and no Event reports a failed sandbox",
+        );
         assert_eq!(
             (out.replace(" that was read", ""), code, false),
             full,
@@ -231,7 +236,9 @@ async fn narrow_and_full_reads_agree() {
     agrees_with_the_full_read(&lab.kubeconfig, &WHOLE, false);
     let (out, ..) = answer(&lab.kubeconfig, "explain 10.60.0.56");
     assert!(out.contains("ns/first"), "{out}");
-    assert!(out.contains("kubectl delete pod -n ns twin"), "{out}");
+    // Pool `other-size` can assign an address in use, which rules out every restart.
+    assert!(out.contains("runbooks.md#restarting-pods"), "{out}");
+    assert!(!out.contains("kubectl delete"), "{out}");
     let (out, ..) = answer(&lab.kubeconfig, "show --ip 10.60.0.16");
     assert!(out.starts_with("IP 10.60.0.16 is in use"), "{out}");
     let (out, ..) = answer(&lab.kubeconfig, "explain k8s-pod-network.dead0000");

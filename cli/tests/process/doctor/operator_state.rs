@@ -161,7 +161,7 @@ async fn each_stage_of_an_installation_is_recognised() {
     operator_is(&lab, "not-checked", &[]).worded(&wording);
 
     install(&lab, "replicaCount=0");
-    operator_is(&lab, "problem", &["operator-stopped"]).worded(&wording);
+    operator_is(&lab, "problem", &["operator-adrift"]).worded(&wording);
 }
 
 /// Returns the problems of a diagnosis by their kinds.

@@ -144,9 +144,21 @@ impl<'a> Monitor<'a> {
             status,
         };
         assert_eq!(found.area("operator"), operator, "{log}");
+        // The API server's refusal contains the random name of a pod.
+        let figures = found.figures("operator");
+        let words: Vec<&str> = figures
+            .split(' ')
+            .map(|word| {
+                if word.starts_with("\"ipam-operator-") {
+                    "POD"
+                } else {
+                    word
+                }
+            })
+            .collect();
         Printed(format!(
             "operator: {}\nleaks: {}",
-            found.figures("operator"),
+            words.join(" "),
             found.figures("leaks")
         ))
     }
