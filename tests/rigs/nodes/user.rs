@@ -117,7 +117,7 @@ impl Cluster {
     pub async fn shows_conflict(&self) -> bool {
         let status = self.terminal.shell("ipamctl status -o json").await.output;
         assert!(status.contains("\"diagnosis\""), "no diagnosis: {status}");
-        is_about_conflict(&status)
+        status.contains(r#""kind": "shared-address""#)
     }
 
     /// Runs `doctor`, which must find the cluster healthy.
