@@ -6,18 +6,23 @@ use ipam_tests::{files, repo};
 use pulldown_cmark::{Event, Options, Parser, Tag, TagEnd};
 
 /// The pages that a release names. The section of each alert is checked with the alerts.
-const RELEASED: [&str; 20] = [
+const RELEASED: [&str; 25] = [
     "README.md#install-it",
     "docs/configuration.md#large-clusters",
     "docs/dumps.md",
     "docs/icon.svg",
+    "docs/install.md#build-the-image",
     "docs/ipamctl.md",
     "docs/ipamctl.schema.json",
     "docs/library.md",
     "docs/metrics.md",
     "docs/migration.md",
+    "docs/operations.md#large-clusters",
     "docs/operations.md#stopping-the-operator",
     "docs/performance.md",
+    "docs/reference/configuration.md#configuration-keys",
+    "docs/reference/metrics.md#dashboards-and-alerts",
+    "docs/reference/rules.md",
     "docs/rules.md",
     "docs/runbooks.md#adding-a-pool",
     "docs/runbooks.md#after-a-restore-of-etcd",
