@@ -584,8 +584,8 @@ fn both_commands_fit_80_columns() {
 /// The example of `room` has a test of its own.
 #[test]
 fn the_manual_shows_what_the_commands_print() {
-    let pages = ["docs/capacity.md", "docs/reference/capacity.md"];
-    ipam_tests::golden::golden(pages.map(|page| (page, with_current_output(page))));
+    let page = "docs/capacity.md";
+    ipam_tests::golden::golden([(page, with_current_output(page))]);
 }
 
 /// Returns a page in which the output of each command is what the command prints now.

@@ -11,21 +11,37 @@ use crate::support::shell::{GROUPS, NOW, repo, run};
 
 mod reference;
 
-/// The examples with output run in `runbooks.rs`.
+/// Splits a command into words. Text in double quotes is one word.
+fn shell_words(command: &str) -> Vec<&str> {
+    let mut words = Vec::new();
+    for (index, part) in command.split('"').enumerate() {
+        if index % 2 == 0 {
+            words.extend(part.split_whitespace());
+        } else {
+            words.push(part);
+        }
+    }
+    words
+}
+
+/// Covers the commands in prose and in blocks without output. The examples with output run in
+/// `runbooks.rs` and `drain.rs`.
 #[test]
 fn inline_commands_of_the_pages_are_valid() {
     for page in [
+        "docs/capacity.md",
+        "docs/dumps.md",
         "docs/ipamctl.md",
-        "docs/reference/capacity.md",
         "docs/reference/commands.md",
-        "docs/reference/dumps.md",
-        "docs/reference/tenancies.md",
     ] {
         let text = std::fs::read_to_string(repo(page)).expect("found");
         let prose: String = text.split("\n```").step_by(2).collect();
         let spans = prose.split('`').skip(1).step_by(2);
+        let blocks = text.split("\n```").skip(1).step_by(2);
+        let blocks = blocks.filter(|block| block.starts_with("text\n") && !block.contains("\n$ "));
+        let spans = spans.chain(blocks.flat_map(str::lines));
         for span in spans.filter(|span| span.starts_with("ipamctl ")) {
-            let words: Vec<&str> = span.split_whitespace().collect();
+            let words = shell_words(span);
             if let Err(e) = Cli::command().try_get_matches_from(&words) {
                 let only_named = words.len() == 2 && e.kind() == ErrorKind::MissingRequiredArgument;
                 assert!(only_named, "{page}: {span}: {e}");
