@@ -117,21 +117,22 @@ fn the_last_command_serves_the_page_and_the_metrics() {
 }
 
 #[test]
-fn the_second_command_is_the_quick_tier_and_names_the_one_of_ci() {
+fn the_second_command_is_the_one_of_ci_and_has_a_quick_variant() {
     let shell = Shell::new();
-    let line = command(1);
-    let checks = line.split('`').nth(1).expect("a command in the comment");
+    let checks = command(1);
     // `tests/run` cannot run inside itself, so this copy only shows how it is called.
     let copy = tempfile::tempdir().expect("a folder");
     write_script(&copy.path().join("tests/run"), "echo \"gate($*)\"");
     std::fs::create_dir(copy.path().join(".ci")).expect("made");
     std::fs::copy(repo(".ci/run"), copy.path().join(".ci/run")).expect("copied");
-    for caller in [checks, ".ci/run"] {
+    for caller in [checks.as_str(), ".ci/run"] {
         let called = output(shell.command(caller).current_dir(copy.path()));
         assert_eq!(called, "gate()\n", "{caller}");
     }
 
-    let called = output(&mut shell.command(&line));
+    let quick = "tests/run quick";
+    assert!(readme().contains(&format!("`{quick}`")));
+    let called = output(&mut shell.command(quick));
     assert!(called.contains("\ncargo test --workspace "), "{called}");
 }
 

@@ -28,10 +28,15 @@ fn chart() -> String {
     std::env::var("IPAM_CHART").unwrap_or_else(|_| "charts/ipam-operator".into())
 }
 
-/// Returns the README's command that begins with `helm VERB`, with further options.
+/// Returns the README's command that begins with `helm VERB`, with additional options.
 pub fn readme_helm(verb: &str, options: &str) -> String {
+    documented_helm("README.md", verb, options)
+}
+
+/// Returns the first command on a page that begins with `helm VERB`, with additional options.
+fn documented_helm(page: &str, verb: &str, options: &str) -> String {
     let start = format!("helm {verb} ");
-    let block = block("README.md", &start);
+    let block = block(page, &start);
     let line = block.lines().find(|line| line.starts_with(&start));
     let line = line
         .expect("a command")
@@ -57,11 +62,12 @@ impl Cluster {
         self.enforce().await;
     }
 
-    /// Runs the README's command for enforce mode, with a short grace period, and waits until it
+    /// Runs the manual's command for enforce mode, with a short grace period, and waits until it
     /// has taken effect.
     pub async fn enforce(&self) {
         let grace = format!("--set config.gc.leakGracePeriod={}s", GRACE.as_secs());
-        self.terminal.run(&readme_helm("upgrade", &grace)).await;
+        let upgrade = documented_helm("docs/migration.md", "upgrade", &grace);
+        self.terminal.run(&upgrade).await;
         self.until_in_mode("enforce").await;
     }
 
