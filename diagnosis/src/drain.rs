@@ -123,7 +123,9 @@ impl Drain {
         } else {
             DrainVerdict::Unknown
         };
-        let no_copy = || UnfitPool("the blocks were not read, so no step can be tried".into());
+        let no_copy = || {
+            UnfitPool("the drain cannot be simulated because the IPAM blocks were not read".into())
+        };
         let trial = Trial::new(&input.facts).ok_or_else(no_copy)?;
         let mut closed = trial.clone();
         let disabling = if pool.is_closed {
@@ -173,7 +175,8 @@ impl Drain {
 
 /// Returns why a pool is known not to be ready for its deletion.
 fn reasons(pool: &Drained, residents: &Residents) -> Vec<String> {
-    let mut reasons = Vec::from_iter((!pool.is_closed).then(|| "it is not disabled".to_owned()));
+    let mut reasons =
+        Vec::from_iter((!pool.is_closed).then(|| "the pool is not disabled".to_owned()));
     if residents.addresses > 0 {
         let n = quantity(residents.addresses, "address is", "addresses are");
         reasons.push(format!("{n} allocated or in use"));
@@ -183,11 +186,11 @@ fn reasons(pool: &Drained, residents: &Residents) -> Vec<String> {
         requests.partition(|r| r.remedy == Remedy::ServiceAnnotation);
     if !others.is_empty() {
         let n = quantity(others.len(), "object requests", "objects request");
-        reasons.push(format!("{n} it for future pods"));
+        reasons.push(format!("{n} the pool for new pods"));
     }
     if !services.is_empty() {
         let n = quantity(services.len(), "Service requests", "Services request");
-        reasons.push(format!("{n} it or one of its addresses"));
+        reasons.push(format!("{n} the pool or one of its addresses"));
     }
     reasons
 }

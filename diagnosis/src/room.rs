@@ -445,16 +445,22 @@ impl<'a> Shortages<'a> {
             .collect();
         low.sort_unstable();
         let (room, node) = low.first()?;
-        let pods = quantity(room, "more pod gets", "more pods get");
+        let pods = quantity(room, "more pod", "more pods");
         let nodes: BTreeSet<_> = low.iter().map(|(_, node)| node).collect();
         let are_low = quantity(nodes.len(), "node is", "nodes are");
-        let cause = format!("{are_low} low on room");
-        let detail = format!("only {pods} an address on {node}");
+        let cause = format!("{are_low} running out of addresses");
+        let detail = format!("only {pods} can get an address on node {node}");
         // While the datastore is locked, `room` refers to `doctor`.
         let step = if matches!(self.facts.lock, Lock::Locked { .. }) {
-            Step::see("find out what limits each node", runbooks::LOW_ROOM)
+            Step::see(
+                "find out what limits the IP capacity of each node",
+                runbooks::LOW_ROOM,
+            )
         } else {
-            Step::run("see what limits each node", Command::ipamctl("room"))
+            Step::run(
+                "see what limits the IP capacity of each node",
+                Command::ipamctl("room"),
+            )
         };
         Some(Problem {
             needs_person: false,
@@ -521,12 +527,12 @@ fn add_tunnels(problem: &mut Problem, nodes: &[&str]) {
     if nodes.is_empty() {
         return;
     }
-    let count = quantity(nodes.len(), "node gets", "nodes get");
+    let count = quantity(nodes.len(), "node", "nodes");
     problem.severity = Severity::Outage;
     problem.needs_person = true;
     problem
         .evidence
-        .insert(0, format!("{count} no address for a tunnel either"));
-    let restarts = restart_calico(nodes.iter().copied(), "gives it its tunnel address");
+        .insert(0, format!("{count} cannot get a tunnel address either"));
+    let restarts = restart_calico(nodes.iter().copied(), "gives the node its tunnel address");
     problem.steps.extend(restarts);
 }

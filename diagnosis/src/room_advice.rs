@@ -75,8 +75,8 @@ impl<'a> RoomAdvice<'a> {
 
     /// Returns the steps that end the borrowing of so many nodes that use these pools.
     pub fn end_borrowing(&self, family: Family, pools: &[String], nodes: usize) -> Vec<Step> {
-        let achieves = "gives such a node a block for its further pods: each borrowed address needs \
-                        a route of its own";
+        let achieves = "gives each of these nodes a block for new pods, and avoids the extra \
+            route that each borrowed address needs";
         self.add_pool(family, pools, nodes, achieves)
     }
 

@@ -39,20 +39,20 @@ const ASSIGNMENT: Duration = Duration::from_secs(5);
 /// Arguments of `drain`.
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
-The command changes nothing: it prints the commands to run. The exit status is 0 only if the pool can \
-     be deleted, and otherwise 2. With --watch, the command ends as soon as the pool can be deleted.")]
+This command changes nothing; it prints the commands for you to run. The exit status is 0 if \
+     the pool can be deleted, and 2 otherwise. --watch stops as soon as the pool can be deleted.")]
 pub struct DrainArgs {
     /// Name or CIDR of the pool.
     #[arg(value_name = "POOL", value_parser = pool_or_cidr)]
     pub pool: String,
 
-    /// Name or CIDR of the pool to which the pods are to move. Annotations are changed to name it.
-    /// Default: any other pool.
+    /// Name or CIDR of the destination pool, which the suggested annotations then request. Default:
+    /// any other pool.
     #[arg(long, value_name = "POOL", value_parser = pool_or_cidr)]
     pub to: Option<String>,
 
-    /// State that no template of a workload names the pool, if the dump has no templates or you may
-    /// not list workloads.
+    /// Assume that no pod template requests the pool. Use this if the dump has no templates or you
+    /// cannot list workloads.
     #[arg(long)]
     pub skip_templates: bool,
 
@@ -79,16 +79,16 @@ impl Item for Resident {
     }
 }
 
-/// Whether the other pools have room, if every pod stays on its node.
+/// Whether the other pools have enough free addresses, assuming that every pod stays on its node.
 #[derive(Clone, Debug, Default, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct RoomElsewhere {
     /// Number of pods that would move to each pool.
     pub pods: BTreeMap<String, usize>,
-    /// The addresses that are missing. A node on which nothing moves is listed with one, if it has
-    /// no other pool for its next pod.
+    /// The missing addresses. A node on which nothing moves is listed with one missing address if
+    /// it has no other pool for a new pod.
     pub shortfalls: Vec<Shortfall>,
-    /// What `check` would find about the pools that take over.
+    /// What `check` would report about the destination pools.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub findings: Vec<CheckItem>,
 }
@@ -109,9 +109,10 @@ pub(crate) struct DrainSummary {
     pub addresses: usize,
     /// Whether the pool can be deleted.
     pub verdict: DrainVerdict,
-    /// Why it cannot.
+    /// Why the pool cannot be deleted.
     pub reasons: Vec<String>,
-    /// Whether the other pools have room; missing if nothing has to move, or if that is unknown.
+    /// Whether the other pools have enough free addresses; missing if nothing has to move, or if
+    /// that is unknown.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub room: Option<RoomElsewhere>,
     /// What to do, in order.
@@ -126,7 +127,7 @@ pub(crate) struct Step {
     pub description: String,
     /// Commands for a POSIX shell; none if the step needs a decision.
     pub commands: Vec<String>,
-    /// Commands that open the pool again, only for the case that the description names.
+    /// Commands that re-enable the pool. Run them only under the condition in the description.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub way_back: Vec<String>,
     /// The same, with commands that can be folded.
@@ -162,7 +163,7 @@ fn assess(
     loaded: &Loaded,
     now: Time,
 ) -> Result<(Vec<Resident>, DrainSummary), Error> {
-    let _progress = Progress::new("trying the move");
+    let _progress = Progress::new("simulating the drain");
     let known = Known::of(loaded, now).with_requests(None)?;
     let facts = known.facts();
     let drain = Drain::plan(&DrainInput {

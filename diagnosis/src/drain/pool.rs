@@ -198,8 +198,8 @@ pub(super) struct Destination {
 fn find_target(pools: &[Row<PoolKind>], from: IpNet, to: &str) -> Result<Destination, UnfitPool> {
     let (row, cidr) = find_pool(pools, to)?;
     let why = match PoolState::of(pools, &row.key) {
-        _ if Family::of(cidr) != Family::of(from) => "is of the other address family".into(),
-        _ if overlap(cidr, from) => "has the addresses that are to be drained".into(),
+        _ if Family::of(cidr) != Family::of(from) => "belongs to the other address family".into(),
+        _ if overlap(cidr, from) => "overlaps the pool that you are draining".into(),
         PoolState::Enabled => {
             return Ok(Destination {
                 name: row.key,
@@ -209,7 +209,7 @@ fn find_target(pools: &[Row<PoolKind>], from: IpNet, to: &str) -> Result<Destina
         state => format!("is {}", state.as_str()),
     };
     Err(UnfitPool(format!(
-        "--to names pool {}, which {why}",
+        "--to specifies pool {}, which {why}",
         row.key
     )))
 }

@@ -10,6 +10,18 @@ pub(super) struct RemedyText {
     pub instruction: &'static str,
 }
 
+impl RemedyText {
+    /// Returns the instruction with the name after its first sentence, which connects the step to
+    /// the rows of the table.
+    pub(super) fn labelled(&self) -> String {
+        let Self { name, instruction } = self;
+        match instruction.split_once(". ") {
+            Some((first, rest)) => format!("{first} ({name}). {rest}"),
+            None => format!("{instruction} ({name})"),
+        }
+    }
+}
+
 impl Remedy {
     /// Returns the name in outputs.
     pub fn name(self) -> &'static str {
@@ -51,59 +63,61 @@ mod requests {
 
     pub(super) const CNI_CONFIGURATION: RemedyText = RemedyText {
         name: "cni-configuration",
-        instruction: "Take the pool out of ipv4_pools or ipv6_pools in these CNI configurations, \
-                      also where they are maintained: while one names a disabled pool, no pod of \
-                      its network starts. Name another pool there, or remove the list. Nodes get \
-                      a changed calico-config when calico-node restarts",
+        instruction: "Remove the pool from ipv4_pools or ipv6_pools in these CNI configurations \
+                      and in their source manifests. Specify another pool instead, or remove the \
+                      list. While a configuration lists a disabled pool, no pod on that network \
+                      can start. A change to calico-config takes effect on a node when calico-node \
+                      restarts",
     };
 
     pub(super) const FIXED_ADDRESS: RemedyText = RemedyText {
         name: "fixed-address",
-        instruction: "Give these pods and templates an address of another pool in the annotation \
-                      ipAddrs, ipAddrsNoIpam, floatingIPs or k8s.v1.cni.cncf.io/networks. Until \
-                      then, do not restart them",
+        instruction: "Change the fixed addresses of these pods and pod templates to addresses in \
+                      another pool. The addresses are set in the ipAddrs, ipAddrsNoIpam, \
+                      floatingIPs or k8s.v1.cni.cncf.io/networks annotation. Do not restart the \
+                      pods until you have changed the addresses",
     };
 
     pub(super) const POD_ANNOTATION: RemedyText = RemedyText {
         name: "pod-annotation",
-        instruction: "Replace these pods, one at a time, by ones that do not name the pool. No \
-                      template that can be changed has their annotation: it comes from an earlier \
-                      revision, a Job, a webhook, another controller or the pod's own manifest",
+        instruction: "Replace these pods, one at a time, with pods that do not request the pool. \
+                      Their annotation is not in a pod template that you can edit. It comes from \
+                      an earlier revision, a Job, a webhook, another controller or the pod's own \
+                      manifest",
     };
 
     pub(super) const INVALID_ANNOTATION: RemedyText = RemedyText {
         name: "invalid-annotation",
-        instruction: "Correct the annotations of Calico on these pods or their namespaces: a new \
-                      pod would not start, because one is invalid or names another pool that is \
-                      not enabled",
+        instruction: "Correct the Calico annotations on these pods or their namespaces. An \
+                      annotation is invalid or requests another pool that is not enabled, so a \
+                      replacement pod would not start",
     };
 
     pub(super) const SECONDARY_NETWORK: RemedyText = RemedyText {
         name: "secondary-network",
-        instruction: "Change the NetworkAttachmentDefinitions of these pods so that they do not \
-                      name the pool, and once it is disabled, replace the pods as \
-                      docs/runbooks.md#restarting-pods describes",
+        instruction: "Remove the pool from the NetworkAttachmentDefinitions that these pods use. \
+                      After you disable the pool, replace the pods as described in \
+                      docs/runbooks.md#restarting-pods",
     };
 
     pub(super) const SERVICE_ANNOTATION: RemedyText = RemedyText {
         name: "service-annotation",
-        instruction: "Name another pool or address in the annotation \
-                      projectcalico.org/ipv4pools, ipv6pools or loadBalancerIPs of these \
-                      Services: Calico no longer manages a Service that names a deleted pool. If \
-                      a Service has an address of the pool, this changes it, and its clients \
-                      must follow",
+        instruction: "Specify another pool or address in the projectcalico.org/ipv4pools, \
+                      ipv6pools or loadBalancerIPs annotation of these Services. Calico stops \
+                      managing a Service that requests a deleted pool. If a Service has an address \
+                      in the pool, its address changes, and you must update its clients",
     };
 
     pub(super) const NAMESPACE_ANNOTATION: RemedyText = RemedyText {
         name: "namespace-annotation",
-        instruction: "Change the namespaces that name the pool: their new pods would hang once \
-                      it is disabled",
+        instruction: "Update the namespace annotations that request the pool. Otherwise, new \
+                      pods in these namespaces cannot start after you disable the pool",
     };
 
     pub(super) const TEMPLATE_ANNOTATION: RemedyText = RemedyText {
         name: "template-annotation",
-        instruction: "Change the templates that name the pool, also where they are maintained, \
-                      such as in Helm values. This replaces running pods",
+        instruction: "Update the pod templates that request the pool, and their sources, such as \
+                      Helm values. Changing a template replaces the running pods",
     };
 }
 
@@ -113,13 +127,13 @@ mod pods {
 
     pub(super) const RESTART: RemedyText = RemedyText {
         name: "restart",
-        instruction: "Restart the workloads, one after the other",
+        instruction: "Restart the workloads one at a time",
     };
 
     pub(super) const DELETE_PODS: RemedyText = RemedyText {
         name: "delete-pods",
-        instruction: "Delete the pods of these controllers one at a time, and wait until each is \
-                      replaced; `-o wide` names them",
+        instruction: "Delete the pods of these controllers one at a time, and wait for each \
+                      replacement pod. Use `-o wide` to list the pods",
     };
 
     pub(super) const JOB: RemedyText = RemedyText {
@@ -129,24 +143,24 @@ mod pods {
 
     pub(super) const TERMINATING: RemedyText = RemedyText {
         name: "terminating",
-        instruction: "Wait until the pods that are being deleted have ended",
+        instruction: "Wait until the terminating pods are gone",
     };
 
     pub(super) const NO_CONTROLLER: RemedyText = RemedyText {
         name: "no-controller",
-        instruction: "Save the manifests of these pods, then delete and create them again one at a \
-                      time: nothing else would",
+        instruction: "Save the manifests of these pods, then delete and recreate the pods one at \
+                      a time. They have no controller that would recreate them",
     };
 
     pub(super) const UNKNOWN_CONTROLLER: RemedyText = RemedyText {
         name: "unknown-controller",
-        instruction: "Find the controllers of these pods in the cluster",
+        instruction: "Look up the controllers of these pods in the cluster",
     };
 
     pub(super) const STATIC_POD: RemedyText = RemedyText {
         name: "static-pod",
-        instruction: "On the nodes of these static pods, move each manifest out of the kubelet's \
-                      folder and back, one at a time",
+        instruction: "Restart these static pods one at a time. On each pod's node, move the \
+                      manifest out of the kubelet's manifest directory and then back",
     };
 }
 
@@ -156,22 +170,25 @@ mod nodes {
 
     pub(super) const NOT_READY: RemedyText = RemedyText {
         name: "node-not-ready",
-        instruction: "Repair the nodes that are not ready; `-o wide` names them. Delete a Node \
-                      only if its machine is switched off for good. Until then, their pods and \
-                      tunnels keep their addresses, and rollouts of StatefulSets and DaemonSets \
-                      with pods there cannot end",
+        instruction: "Repair the nodes that are not ready. Use `-o wide` to list them. Delete a \
+                      Node object only if its machine is permanently shut down. Until a node is \
+                      repaired or deleted, its pods and tunnels keep their addresses, and a \
+                      StatefulSet or DaemonSet with a pod on that node cannot finish a rollout",
     };
 
     pub(super) const TUNNEL: RemedyText = RemedyText {
         name: "tunnel",
-        instruction: "calico-node moves tunnel addresses out of a disabled pool by itself, which \
-                      interrupts traffic briefly. Only if they stay, restart it",
+        instruction: "Wait for calico-node to move the tunnel addresses out of the disabled \
+                      pool. The move briefly interrupts traffic. Restart calico-node only if the \
+                      addresses do not move",
     };
 
     pub(super) const WINDOWS_BLOCK: RemedyText = RemedyText {
         name: "windows-block",
-        instruction: "These Windows nodes use addresses of their blocks themselves. Move their \
-                      pods, let the operator release the empty blocks, and restart Calico there",
+        instruction: "Move the pods on these Windows nodes out of the pool. Then wait for the \
+                      operator to release the empty blocks, and restart Calico on the nodes. This \
+                      is necessary because a Windows node keeps some addresses in each of its \
+                      blocks for its own use",
     };
 }
 
@@ -181,30 +198,32 @@ mod addresses {
 
     pub(super) const VIRTUAL_MACHINE: RemedyText = RemedyText {
         name: "virtual-machine",
-        instruction: "Move these virtual machines as docs/runbooks.md#virtual-machines describes. One \
-                      whose address persists stays down if it stops while the pool is disabled",
+        instruction: "Move these virtual machines as described in \
+                      docs/runbooks.md#virtual-machines. If a virtual machine with a persistent \
+                      address stops while the pool is disabled, it cannot start again",
     };
 
     pub(super) const LOAD_BALANCER: RemedyText = RemedyText {
         name: "load-balancer",
-        instruction: "Give these Services an address of another pool, for example with the \
-                      annotation projectcalico.org/loadBalancerIPs. Their clients must follow",
+        instruction: "Give these Services an address from another pool, for example with the \
+                      projectcalico.org/loadBalancerIPs annotation. Then update their clients to \
+                      use the new address",
     };
 
     pub(super) const LEAKED: RemedyText = RemedyText {
         name: "leaked",
-        instruction: "release the leaked addresses, or wait for the operator",
+        instruction: "release the leaked addresses, or wait for the operator to release them",
     };
 
     pub(super) const KEPT: RemedyText = RemedyText {
         name: "kept",
-        instruction: "Neither the operator nor ipamctl releases these leaked addresses. \
-                      Find out what keeps them, and remove the cause",
+        instruction: "Find out what prevents the release of these leaked addresses, and remove \
+                      the cause. Until then, neither the operator nor ipamctl releases them",
     };
 
     pub(super) const UNKNOWN: RemedyText = RemedyText {
         name: "unknown",
-        instruction: "Find out what uses the addresses without a known owner. If nothing does, \
-                      `ipamctl release --unowned ADDRESS...` releases them",
+        instruction: "Find out what uses the addresses that have no known owner. If nothing uses \
+                      them, release them with `ipamctl release --unowned ADDRESS...`",
     };
 }

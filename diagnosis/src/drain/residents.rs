@@ -15,40 +15,41 @@ pub(super) use crate::rollout::rolls;
 
 mod search;
 
-/// What moves a user of a pool to another one, in the order of the steps.
+/// The action that moves a user of the pool to another pool. The values are in the order of the
+/// steps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum Remedy {
     /// The pods or tunnels are on nodes that are not ready.
     NodeNotReady,
-    /// A CNI configuration names the pool.
+    /// A CNI configuration lists the pool.
     CniConfiguration,
-    /// An annotation requests a certain address of the pool.
+    /// An annotation requests a specific address in the pool.
     FixedAddress,
-    /// An annotation names the pool, and no template that can be changed has it.
+    /// A pod annotation requests the pool, and does not come from an editable pod template.
     PodAnnotation,
-    /// An annotation is invalid, or names another pool that is not enabled, so that a new pod would
-    /// not start.
+    /// An annotation is invalid or requests another pool that is not enabled, so a replacement pod
+    /// would not start.
     InvalidAnnotation,
-    /// The address is that of a secondary network, whose configuration may name the pool.
+    /// The address belongs to a secondary network, whose configuration may list the pool.
     SecondaryNetwork,
-    /// An annotation of a Service names the pool or one of its addresses.
+    /// A Service annotation requests the pool or one of its addresses.
     ServiceAnnotation,
-    /// An annotation of the namespace names the pool.
+    /// A namespace annotation requests the pool.
     NamespaceAnnotation,
-    /// An annotation of the workload's template names the pool.
+    /// An annotation in the workload's pod template requests the pool.
     TemplateAnnotation,
     /// A rolling restart moves the pods.
     Restart,
     /// The controller replaces deleted pods, but has no rolling restart.
     DeletePods,
-    /// The pods end with their Job.
+    /// The pods stop when their Job finishes.
     Job,
     /// The pods are being deleted.
     Terminating,
     /// Nothing would replace the pod.
     NoController,
-    /// The dump does not name the controller of the pod.
+    /// The dump does not identify the pod's controller.
     UnknownController,
     /// The kubelet runs the pod from a file.
     StaticPod,
@@ -98,10 +99,10 @@ pub struct Resident {
     /// Namespace of the object.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub namespace: String,
-    /// Name of the object; missing if the entry stands for several.
+    /// Name of the object; missing if the entry covers several objects.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub name: String,
-    /// What moves it.
+    /// The action that moves the object out of the pool.
     pub remedy: Remedy,
     /// Its addresses in the pool; none if it only requests the pool.
     pub addresses: BTreeSet<IpAddr>,

@@ -26,6 +26,8 @@ pub struct Stage {
     pub commands: Vec<Command>,
     /// Commands that open the pool again, only for the case that the description names.
     pub way_back: Vec<Command>,
+    /// When to run those commands, as a clause that follows "if". Empty if there is no such case.
+    pub way_back_condition: &'static str,
     /// The description and the commands as steps, if they were made from some.
     pub steps: Vec<Step>,
 }
@@ -35,6 +37,7 @@ fn step(description: impl Into<String>, commands: impl IntoIterator<Item = Comma
         description: description.into(),
         commands: commands.into_iter().collect(),
         way_back: Vec::new(),
+        way_back_condition: "",
         steps: Vec::new(),
     }
 }
@@ -104,7 +107,8 @@ impl<'a> Plan<'a> {
             command = command.words("--skip-templates");
         }
         step(
-            "Check again. The command for the deletion follows once that is safe.",
+            "Check the pool again. When the pool is safe to delete, the output shows how to \
+             delete it.",
             [command],
         )
     }
@@ -118,9 +122,9 @@ impl<'a> Plan<'a> {
         if steps.is_empty() {
             steps.extend(room.and_then(|room| self.warn_of_differences(room)));
             let mut obstacles = Vec::from_iter(self.postpone_calico_config());
-            obstacles.extend(
-                self.investigate_hanging_pods("Restart nothing until these pods run or are gone."),
-            );
+            obstacles.extend(self.investigate_hanging_pods(
+                "Do not restart anything until each waiting pod is running or has been deleted.",
+            ));
             obstacles.extend(self.harmful_rollouts());
             // Where a restart is forbidden, the remedy ends with one, which must wait as well.
             let may_apply = |remedy: Remedy| obstacles.is_empty() || !remedy.forbids_restart();

@@ -141,7 +141,8 @@ impl<'a> Planner<'a> {
         for Side { key, shortage } in &sides[1..] {
             let summary = shortage.summary(self.facts, key);
             let version = key.family.number();
-            let evidence = format!("the same pods need IPv{version} as well: {summary}");
+            let evidence =
+                format!("the same pods also need an IPv{version} address, and {summary}");
             self.plan.evidence.push(evidence);
             self.plan.covers.push((*key).clone());
         }

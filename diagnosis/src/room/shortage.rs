@@ -181,7 +181,8 @@ fn deleting_pools(facts: &Facts<'_>, family: Family) -> Option<String> {
     let names = Affected::of(rows.map(|row| &row.key));
     (names.count > 0).then(|| {
         format!(
-            "a pool that is being deleted keeps its range from others until it is drained: {}",
+            "until a pool that is being deleted ({}) has been drained, no other pool can use its \
+             range",
             names.phrase(1)
         )
     })
@@ -206,7 +207,7 @@ fn required_by_tigera(facts: &Facts<'_>, family: Family) -> Option<String> {
         return Some(rule);
     }
     Some(format!(
-        "{rule}. If pods need no such address, disable the pool"
+        "{rule}. If pods do not need this address family, disable the pool"
     ))
 }
 
@@ -310,9 +311,9 @@ impl Shortage {
         let pools = key.pools_phrase();
         let has = key.by_number("has", "have");
         let version = key.family.number();
-        let nodes = match self.node_names(facts) {
-            Affected { count: 1, names } => format!("node {}", names.concat()),
-            Affected { count, .. } => format!("{count} nodes"),
+        let (nodes, have) = match self.node_names(facts) {
+            Affected { count: 1, names } => (format!("node {}", names.concat()), "has"),
+            Affected { count, .. } => (format!("{count} nodes"), "have"),
         };
         match &key.lack {
             Lack::Full => match self.usage {
@@ -320,23 +321,32 @@ impl Shortage {
                     usable: 0,
                     reserved: 1..,
                     ..
-                } => format!("all addresses of {pools} are reserved"),
+                } => format!("all addresses in {pools} are reserved"),
                 Usage { free: 0, .. } => key.are_full(),
                 Usage { free, usable, .. } => {
                     format!("{pools} {has} only {free} of {usable} addresses free")
                 }
             },
             Lack::StrictAffinity => {
-                format!("{pools} {has} no block left, and strict affinity forbids borrowing")
+                format!(
+                    "{pools} {has} no unclaimed block left, and strict affinity prevents \
+                     borrowing from other nodes"
+                )
             }
             Lack::BlockLimit => {
                 let blocks = quantity(self.room.block_limit, "block", "blocks");
-                format!("the limit of {blocks} is reached on {nodes}")
+                format!("{nodes} {have} reached the limit of {blocks} per node")
             }
-            Lack::NoNewBlocks => "autoAllocateBlocks is false, so no node claims a block".into(),
-            Lack::SingleBlock => format!("the one block of Windows is full on {nodes}"),
+            Lack::NoNewBlocks => {
+                "autoAllocateBlocks is false, so nodes cannot claim new blocks".into()
+            }
+            Lack::SingleBlock => {
+                format!("Windows nodes get only one block, and that block is full on {nodes}")
+            }
             Lack::NoPool => format!("there is no enabled IPv{version} pool for pods"),
-            Lack::Unselected => format!("no IPv{version} pool selects {nodes} and the namespace"),
+            Lack::Unselected => {
+                format!("no IPv{version} pool selects both {nodes} and the pod's namespace")
+            }
             Lack::Unusable(Unusable { entry, why }) => {
                 let subject = self.namings.subject().unwrap_or_default();
                 format!("{subject} pool {entry}, which {why}")
@@ -371,7 +381,7 @@ impl Shortage {
             problem.affected = Affected::of(&self.pods);
             problem.also.push(Area::Pods);
         } else if !self.full_nodes.is_empty() {
-            problem.set_cause("the next pod gets no address".into(), &summary);
+            problem.set_cause("new pods cannot get an address".into(), &summary);
             problem.affected = self.node_names(facts);
         } else {
             problem.kind = ProblemKind::PoolNearlyFull;
@@ -411,8 +421,8 @@ impl Shortage {
         match (&key.lack, self.namings.subject(), self.room.limit) {
             (Lack::Unusable(_), ..) => None,
             (Lack::NoPool, ..) if is_configured(facts, key.family) => Some(format!(
-                "{CALICO_CONFIG} asks for such an address; if pods need none, set {} to \"false\" \
-                 there, and restart calico-node",
+                "{CALICO_CONFIG} requests an address of this family for every pod. If pods do \
+                 not need one, set {} to \"false\" in {CALICO_CONFIG} and restart calico-node",
                 ASSIGN[index_of(key.family)]
             )),
             (_, Some(subject), _) => Some(format!(
@@ -420,7 +430,7 @@ impl Shortage {
                 key.pools_phrase()
             )),
             (Lack::Full, None, limit @ (Limit::Selector | Limit::Reservation)) => {
-                Some(format!("for each node, {}", limit.reason()))
+                Some(format!("on each affected node, {}", limit.reason()))
             }
             _ => None,
         }

@@ -5,6 +5,7 @@ use ipam_diagnosis::{Command, Target};
 
 use super::{DrainSummary, DrainVerdict, Remedy, Resident, RoomElsewhere, Step};
 use crate::output::{Screen, TextTable, WIDE, number, text as column};
+use crate::steps::sentence;
 
 /// Number of shortfalls that are described, unless the format is `wide`.
 const DESCRIBED: usize = 5;
@@ -49,10 +50,10 @@ fn room(room: &RoomElsewhere, screen: &Screen) -> String {
         let pools = room
             .pods
             .iter()
-            .map(|(name, n)| format!("{} in {name}", quantity(n, "pod", "pods")));
+            .map(|(name, n)| format!("{} would move to {name}", quantity(n, "pod", "pods")));
         let text = match Vec::from_iter(pools).join(", ").as_str() {
-            "" => "No node lacks room without the pool.".into(),
-            pools => format!("The other pools have room on every node: {pools}."),
+            "" => "Every node has enough addresses without this pool.".into(),
+            pools => format!("The other pools have enough free addresses on every node. {pools}."),
         };
         return screen.fold(&text, 0);
     }
@@ -61,14 +62,14 @@ fn room(room: &RoomElsewhere, screen: &Screen) -> String {
     } else {
         DESCRIBED
     };
-    let mut out = screen.fold("The other pools lack room:", 0);
+    let mut out = screen.fold("The other pools do not have enough free addresses:", 0);
     for shortfall in room.shortfalls.iter().take(shown) {
         out += &item("  * ", &shortfall.describe(), screen);
     }
     if let more @ 1.. = room.shortfalls.len().saturating_sub(shown) {
         out += &item(
             "  * ",
-            &format!("{more} more, which `-o wide` shows"),
+            &format!("{more} more (use `-o wide` to list them)"),
             screen,
         );
     }
@@ -92,7 +93,8 @@ fn steps(steps: &[Step], target: &Target, screen: &Screen) -> String {
             out += crate::steps::steps_text(&stage.steps, target, mark.len(), screen).trim_start();
         }
         if !stage.way_back.is_empty() {
-            out += &screen.fold("Only in that case:", mark.len());
+            let label = format!("Run the following only if {}:", stage.way_back_condition);
+            out += &screen.fold(&label, mark.len());
         }
         out += &commands(&stage.way_back, target, mark.len() + 3, screen);
     }
@@ -120,7 +122,10 @@ fn verdict(summary: &DrainSummary, is_live: bool, screen: &Screen) -> String {
         DrainVerdict::Unsafe => format!("Not safe: do not delete pool {pool}."),
         DrainVerdict::Unknown => format!("Unknown: do not delete pool {pool}."),
     };
-    let reasons = summary.reasons.iter().map(|why| item("  * ", why, screen));
+    let reasons = summary
+        .reasons
+        .iter()
+        .map(|why| item("  * ", &sentence(why, '.'), screen));
     screen.fold(&text, 0) + &reasons.collect::<String>()
 }
 

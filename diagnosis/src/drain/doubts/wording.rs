@@ -9,9 +9,10 @@ use super::Doubt;
 /// Returns what to do about missing objects.
 fn how_to_read_all(is_live: bool) -> &'static str {
     if is_live {
-        "check what the API server lists"
+        "Check that the API server lists all of these objects"
     } else {
-        "use the cluster, or a whole dump of `ipamctl collect FILE`"
+        "Run this command against the cluster, or create a complete dump with `ipamctl collect \
+         FILE`"
     }
 }
 
@@ -20,13 +21,14 @@ impl fmt::Display for Doubt {
         match self {
             Self::MissingKinds { kinds, is_live } => write!(
                 f,
-                "objects of kind {} seem to be missing: {}",
+                "{} objects appear to be missing. {}",
                 kinds.join(", "),
                 how_to_read_all(*is_live)
             ),
             Self::UnnamedControllers { is_live } => write!(
                 f,
-                "the dump is from an earlier release, which left out the names of controllers: {}",
+                "the dump was created by an earlier version, which did not record the names of \
+                 pod controllers. {}",
                 how_to_read_all(*is_live)
             ),
             Self::Undecodable { first, others } => {
@@ -39,39 +41,43 @@ impl fmt::Display for Doubt {
                     )?;
                 }
                 f.write_str(
-                    " cannot be decoded completely, and may use the pool: see `ipamctl check`",
+                    " cannot be fully decoded and may use the pool. Run `ipamctl check` for \
+                     details",
                 )
             }
             Self::Locked { origin } => write!(
                 f,
-                "the datastore is locked ({origin}), so no pod can move: see `ipamctl doctor`"
+                "the datastore is locked ({origin}), so pods cannot move to another pool. Run \
+                 `ipamctl doctor` for details"
             ),
             Self::OverlappingPool(pool) => write!(
                 f,
-                "pool {pool} overlaps it and is not disabled, so the same addresses can be \
-                 assigned again, and a deletion can release the blocks of both pools"
+                "pool {pool} overlaps this pool and is not disabled. Calico can assign the same \
+                 addresses again, and deleting this pool can release the blocks of both pools"
             ),
             Self::OtherIpam { other, is_certain } => write!(
                 f,
-                "pods {} addresses of the pool from {}, not from Calico's IPAM, so a restart does \
-                 not move them, and the pool decides about their routes and NAT",
+                "pods {} addresses in this pool from {}, not from Calico IPAM. Restarting the \
+                 pods does not move them to another pool, and this pool controls their routing and \
+                 NAT",
                 if *is_certain { "get" } else { "seem to get" },
                 other.name()
             ),
             Self::ForbiddenKinds(kinds) => write!(
                 f,
-                "objects of kind {} may use or name the pool, and reading them was forbidden: \
-                 read the cluster with the role ipamctl-read of docs/security.md",
+                "you are not allowed to read {} objects, which may use or request the pool. Run \
+                 this command with the ipamctl-read role from docs/security.md",
                 kinds.join(", ")
             ),
             Self::MissingServices => f.write_str(
-                "the pool is for load balancers, and the dump may lack Services or their \
-                 annotations: use the cluster, or a new dump of `ipamctl collect FILE`",
+                "the pool serves load balancers, and Services or their annotations may be \
+                 missing from the dump. Run this command against the cluster, or create a new dump \
+                 with `ipamctl collect FILE`",
             ),
             Self::InvalidPoolList(config) => write!(
                 f,
-                "ipv4_pools or ipv6_pools in {} {}/{} is not a list of names and CIDRs, and may \
-                 stand for the pool: correct it",
+                "ipv4_pools or ipv6_pools in {} {}/{} is not a valid list of pool names and \
+                 CIDRs, so it may refer to this pool. Correct the list",
                 config.kind, config.namespace, config.name
             ),
         }

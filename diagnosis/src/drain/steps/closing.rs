@@ -5,13 +5,16 @@ use ipam_accounting::plural::quantity;
 use ipam_objects::networks::CONFIG_MAP;
 use ipam_objects::requests::POOLS;
 
-use super::{Plan, Stage, step};
+use super::{Plan, Stage, sentence, step};
 use crate::machines::stranded_machines;
 use crate::trial::{Change, Refusal};
 use crate::{Command, Step, changes};
 
 fn no_way_back(refusal: &Refusal) -> String {
-    format!("That cannot be undone: {refusal}.")
+    format!(
+        "Disabling the pool cannot be undone. {}",
+        sentence(&refusal.to_string())
+    )
 }
 
 impl Plan<'_> {
@@ -24,12 +27,13 @@ impl Plan<'_> {
         self.closed.clone().take(reopen)
     }
 
-    /// Adds the way back to a step, or says that there is none.
-    pub(super) fn with_way_back(&self, mut stage: Stage) -> Stage {
+    /// Adds the way back to a step, or says that there is none. `condition` follows "if".
+    pub(super) fn with_way_back(&self, mut stage: Stage, condition: &'static str) -> Stage {
+        stage.way_back_condition = condition;
         match self.reopen() {
             Ok(steps) => {
                 if let Some(edit) = steps.first().filter(|_| self.pool.is_managed) {
-                    stage.description += &format!(" To enable it, first {}.", edit.text);
+                    stage.description += &format!(" To re-enable the pool, first {}.", edit.text);
                 }
                 stage
                     .way_back
@@ -46,9 +50,10 @@ impl Plan<'_> {
         let are_seen = self.input.networks.unread.is_empty()
             && configs.iter().any(|config| config.kind == CONFIG_MAP)
             && configs.iter().all(|config| config.pools.is_some());
-        let description = "Check that no CNI configuration names the pool in ipv4_pools or \
-             ipv6_pools, in /etc/cni/net.d on the nodes or in a NetworkAttachmentDefinition: this \
-             command could not see them all. If one does, change it now, or its new pods will hang.";
+        let description = "Check that no CNI configuration lists the pool in ipv4_pools or \
+            ipv6_pools. This command could not read all of them, so look in /etc/cni/net.d on the \
+            nodes and in the NetworkAttachmentDefinitions. If a configuration lists the pool, \
+            change it now. Otherwise, new pods that use that configuration will not start.";
         (!are_seen && self.pool.allows(Use::Workload)).then(|| step(description, []))
     }
 
@@ -65,11 +70,12 @@ impl Plan<'_> {
             return None;
         }
         let mut description = String::from(
-            "A change of calico-config counts only once the rollout of calico-node has ended. If it \
-             has named the pool, go on only if calico-node was restarted on every node since.",
+            "If calico-config has ever listed the pool, continue only if calico-node has \
+             restarted on every node since the pool was removed from it. A change to calico-config \
+             takes effect only when the calico-node rollout has finished.",
         );
         if let Some(nodes) = self.nodes_that_stall_calico() {
-            description += &format!(" No rollout can end while {nodes}.");
+            description += &format!(" A rollout cannot finish while {nodes}.");
         }
         Some(step(description, []))
     }
@@ -111,12 +117,14 @@ impl Plan<'_> {
             return None;
         }
         let [run, wait, delete] = changes::probe(self.probe_namespace());
-        let description = "Prove that a new pod starts; any image and settings that your cluster \
-             accepts will do. If it gets no address, restart nothing and enable the pool again.";
-        Some(self.with_way_back(Stage {
+        let description = "Start a probe pod to verify that new pods get an address. You can use \
+            any image and settings that your cluster accepts. If the probe pod gets no address, \
+            re-enable the pool and do not restart anything.";
+        let stage = Stage {
             way_back: vec![delete.clone()],
             ..step(description, [run, wait, delete])
-        }))
+        };
+        Some(self.with_way_back(stage, "the probe pod gets no address"))
     }
 
     /// Returns a step if pods hang. `prohibition` is a sentence about what has to wait for them.
@@ -124,21 +132,28 @@ impl Plan<'_> {
         let first = self.hanging.first()?;
         let which = match self.hanging.len() - 1 {
             0 => format!("Pod {first} has"),
-            more => format!("Pod {first} and {} have", quantity(more, "other", "others")),
+            more => format!(
+                "Pod {first} and {} have",
+                quantity(more, "other pod", "other pods")
+            ),
         };
         let mut description = format!(
-            "{which} had no address for more than a minute, so other new pods may not start \
-             either. {prohibition}"
+            "{which} been waiting for an IP address for more than a minute, so other new pods \
+             may not start either. {prohibition}"
         );
         let commands = [Command::ipamctl("stuck")];
         if !self.pool.is_closed {
             return Some(step(description, commands));
         }
-        description += " If their events name the pool, a CNI configuration still does: correct \
-             it, or enable the pool again.";
+        description += " If the pod events mention the pool, a CNI configuration still lists it. \
+            In that case, correct the configuration or re-enable the pool.";
         if stranded_machines(self.input.facts.cache, self.pool.cidr).is_some() {
-            description += " Enable it also for a virtual machine whose address is in the pool.";
+            description += " Also re-enable the pool if a virtual machine is waiting for its \
+                address in the pool.";
         }
-        Some(self.with_way_back(step(description, commands)))
+        Some(self.with_way_back(
+            step(description, commands),
+            "you need to re-enable the pool",
+        ))
     }
 }

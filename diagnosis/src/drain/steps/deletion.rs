@@ -12,16 +12,16 @@ use crate::changes;
 use crate::trial::{Change, POOL_LIST, edit_installation};
 
 /// What has to wait while pods hang.
-const KEEP_THE_POOL: &str = "Do not delete the pool until these pods run, are gone, or are known to \
-     wait for something else: after the deletion, there is no way back.";
+const KEEP_THE_POOL: &str = "Do not delete the pool until each waiting pod is running, has been \
+    deleted, or is known to be waiting for another reason. Deleting the pool cannot be undone.";
 
 /// Why the last pool of a family needs a further step.
-const DEFAULT_POOL: &str = "When calico-node starts and finds no pool of a family, it can create an \
-     enabled default pool, and this pool is the last of its family.";
+const DEFAULT_POOL: &str = "This is the last pool of its address family. If calico-node starts \
+    and finds no pool for a family, it can create an enabled default pool.";
 
 /// Why an entry in the Installation is replaced on old versions.
-const KEEP_THE_ENTRY: &str = "Never remove the entry: before Calico v3.28, new pods get an address \
-     of a family only while it has an entry.";
+const KEEP_THE_ENTRY: &str = "Do not remove the entry. Before Calico v3.28, new pods get an IPv4 \
+    or IPv6 address only if the list has an entry for that address family.";
 
 /// What keeps a pool from being created again.
 enum Preparation {
@@ -40,8 +40,9 @@ impl Plan<'_> {
         }
         let cidr = self.pool.cidr;
         let check = format!(
-            "Check what this command cannot see: no CNI configuration on a node may name the pool, \
-             and traffic from pods to {cidr} will no longer be exempt from natOutgoing."
+            "Check that no CNI configuration file on a node lists the pool, because this command \
+             cannot read those files. Also consider that after the deletion, pod traffic to {cidr} \
+             is no longer exempt from natOutgoing."
         );
         let mut steps = Vec::from_iter(self.investigate_hanging_pods(KEEP_THE_POOL));
         steps.push(step(check, []));
@@ -82,20 +83,21 @@ impl Plan<'_> {
         let is_old = self.input.facts.calico.release() < CalicoRelease::parse("v3.28");
         let description = if !is_old {
             format!(
-                "If {cidr} is in {POOL_LIST}, remove the entry first: otherwise the pool is \
-                 created again. Keep the list, even if it is empty."
+                "If {cidr} is listed in {POOL_LIST}, remove the entry first. Otherwise, the \
+                 Tigera operator recreates the pool. Keep the list itself, even if it is empty."
             )
         } else if let Some(successor) = self.successor() {
             format!(
-                "If {cidr} is in {POOL_LIST}, replace it there by {successor}, with the settings \
-                 of that pool. {KEEP_THE_ENTRY}"
+                "If {cidr} is listed in {POOL_LIST}, replace that entry with {successor} and the \
+                 settings of that pool. {KEEP_THE_ENTRY}"
             )
         } else {
             let description = format!(
-                "If {cidr} is in {POOL_LIST}, the pool that serves the pods has to replace it \
-                 there, and it is unclear which that is. {KEEP_THE_ENTRY} Run this command again \
-                 with --to and a pool that allows the use Workload and selects a node. If there is \
-                 none, add one, or leave this pool disabled."
+                "If {cidr} is listed in {POOL_LIST}, you must replace that entry with the pool \
+                 that now serves the pods. This command cannot determine which pool that is. \
+                 {KEEP_THE_ENTRY} Run this command again with --to, and specify a pool that has \
+                 Workload in allowedUses and selects at least one node. If no such pool exists, \
+                 add one, or leave this pool disabled."
             );
             return Preparation::Blocked(step(description, []));
         };
@@ -147,15 +149,17 @@ impl Plan<'_> {
         }
         if let Some(nodes) = self.nodes_that_stall_calico() {
             let description = format!(
-                "{DEFAULT_POOL} Switching that off needs a rollout of calico-node, which cannot \
-                 end while {nodes}. {REPAIR}. Leave the pool disabled until then, and check again."
+                "{DEFAULT_POOL} Turning off default pools requires a calico-node rollout, which \
+                 cannot finish while {nodes}. {REPAIR}. Leave the pool disabled until then, and \
+                 run this command again afterwards."
             );
             return Preparation::Blocked(step(description, []));
         }
         // calico-node does not start with both settings, and old versions refuse the CIDR `none`.
         let description = format!(
-            "{DEFAULT_POOL} Either leave it disabled, or set NO_DEFAULT_POOLS and remove the CIDRs \
-             of the default pools, also where the manifest is maintained. This restarts calico-node."
+            "{DEFAULT_POOL} To prevent that, either keep this pool and leave it disabled, or set \
+             NO_DEFAULT_POOLS on calico-node and remove its default pool CIDRs. Changing these \
+             variables restarts calico-node. Make the same change in the source manifest."
         );
         let calico = self.calico_node();
         let set = changes::switch_off_default_pools(calico.namespace, calico.object);
@@ -173,8 +177,8 @@ impl Plan<'_> {
             return String::new();
         }
         format!(
-            "This leaves {} for the operator to release, and until then Calico refuses another \
-             block size for the range.",
+            "The deletion leaves {} for the operator to release. Until then, Calico does not \
+             accept a different block size for this range.",
             quantity(count, "empty block", "empty blocks")
         )
     }

@@ -37,21 +37,22 @@ struct TriedGrowth {
 /// Describes a shortage and the steps against it. `growth` is `None` if no steps help.
 fn growth_stage(shortage: Shortage, growth: Option<TriedGrowth>) -> Stage {
     let why = match shortage {
-        Shortage::OfUse(purpose) => format!("Make room for the use {purpose} first."),
+        Shortage::OfUse(purpose) => format!("First add IP capacity for {purpose} addresses."),
         Shortage::NoOtherPool(family) => format!(
-            "Make room first: there is no other enabled IPv{} pool.",
+            "First add IP capacity, because there is no other enabled IPv{} pool.",
             family.number()
         ),
-        Shortage::TooFewAddresses => "Make room first.".into(),
+        Shortage::TooFewAddresses => "First add IP capacity.".into(),
     };
     let Some(growth) = growth else {
-        let text = "find other settings for a further pool, because a copy would not help";
+        let text = "add a pool with different settings, because a copy of the existing pool \
+                    would not help";
         return Stage::from_steps(&why, &[Step::see(text, runbooks::ADD_POOL)], "");
     };
     let achieves = if growth.is_enough {
-        "makes room for all that has to move"
+        "provides enough addresses for everything that has to move"
     } else {
-        "is not enough by itself"
+        "is not enough on its own"
     };
     let next = growth
         .target
@@ -61,7 +62,10 @@ fn growth_stage(shortage: Shortage, growth: Option<TriedGrowth>) -> Stage {
 }
 
 fn go_on_with(pool: &str) -> String {
-    format!("Add --to {pool} when you check again, so that the annotations name that pool.")
+    format!(
+        "Add --to {pool} when you run this command again, so that the annotations are changed to \
+         request that pool."
+    )
 }
 
 impl Plan<'_> {
@@ -84,8 +88,8 @@ impl Plan<'_> {
         }
         if !room.unprotected.is_empty() {
             let description = format!(
-                "A pod that moves could get an address that is in use without an allocation: {}. \
-                 Protect such addresses first.",
+                "A pod that moves could get an address that is already in use but has no \
+                 allocation ({}). Protect these addresses first.",
                 Affected::of(&room.unprotected).phrase(3)
             );
             let case = |ip: &IpAddr| self.input.facts.case(*ip, case_in_any_pool);
@@ -105,8 +109,8 @@ impl Plan<'_> {
         let family = self.pool.family();
         let missing = room.missing(family);
         if missing.is_empty() {
-            let description =
-                "Make room first: a new pod would get no address of the other family.";
+            let description = "First add IP capacity for the other address family. A replacement \
+                pod needs an IPv4 and an IPv6 address, and would not get both.";
             return step(description, [Command::ipamctl("doctor")]);
         }
         let mut others = enabled(self.input.facts.pools, family);
@@ -259,9 +263,9 @@ impl Plan<'_> {
             .collect::<Vec<_>>()
             .join(", ");
         let description = format!(
-            "{pods} would move to {names} instead of {target}, because a node takes the first pool \
-             with room that selects it. Change the selectors of the pools, name {target} in an \
-             annotation of the namespaces, or leave out --to."
+            "{pods} would move to {names} instead of {target}, because a node uses the first \
+             matching pool that has free addresses. Change the pool selectors, request {target} in \
+             a namespace annotation, or omit --to."
         );
         (count > 0).then(|| step(description, []))
     }
@@ -270,17 +274,18 @@ impl Plan<'_> {
     pub(super) fn warn_of_differences(&self, room: &Elsewhere) -> Option<Stage> {
         let differs = |name: &String| {
             let settings = self.pool.differences(name).join(" and ");
-            (!settings.is_empty()).then(|| format!("{name} has another {settings}"))
+            (!settings.is_empty())
+                .then(|| format!("Pool {name} differs from this pool in {settings}."))
         };
         let all = room
             .pods
             .keys()
             .filter_map(differs)
             .collect::<Vec<_>>()
-            .join(", ");
+            .join(" ");
         let description = format!(
-            "Pods that move may lose their connectivity: {all}. Unless that is intended, correct \
-             it before you go on."
+            "Pods that move may lose connectivity. {all} Unless the difference is intended, \
+             correct it before you continue."
         );
         (!all.is_empty()).then(|| step(description, []))
     }

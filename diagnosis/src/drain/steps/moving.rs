@@ -71,7 +71,8 @@ impl<'a> Plan<'a> {
                 ..
             } = resident;
             let description = format!(
-                "Do not restart {kind} {namespace}/{name} yet: {harm}. Correct that first."
+                "Do not restart {kind} {namespace}/{name} yet, because {harm}. Fix that problem \
+                 first."
             );
             Some(step(description, [Command::ipamctl("doctor")]))
         });
@@ -183,13 +184,16 @@ impl<'a> Plan<'a> {
             .collect();
         let chunks = ips.chunks(ADDRESSES_PER_COMMAND);
         let mut commands = chunks.map(|ips| changes::release().values(ips));
-        let text = Remedy::Leaked.text();
-        let text = format!("{} ({})", text.instruction, text.name);
+        let text = Remedy::Leaked.text().labelled();
         let first = self.forecast.release_of(text, &leaks, commands.next()?);
         let is_permitted = first.command.is_some();
         let mut steps = vec![first];
         if is_permitted {
-            steps.extend(commands.map(|command| Step::run("release the next ones", command)));
+            steps.extend(
+                commands.map(|command| {
+                    Step::run("release the next batch of leaked addresses", command)
+                }),
+            );
         }
         Some(Stage::from_steps("", &steps, ""))
     }
@@ -206,8 +210,7 @@ impl<'a> Plan<'a> {
         if commands.is_empty() && !is_manual {
             return None;
         }
-        let text = remedy.text();
-        let mut instruction = Step::say(format!("{} ({})", text.instruction, text.name));
+        let mut instruction = Step::say(remedy.text().labelled());
         // This instruction mentions a release.
         if remedy == Remedy::Unknown {
             instruction = self.input.facts.release_guard().before_release(instruction);
@@ -222,27 +225,28 @@ impl<'a> Plan<'a> {
                 .residents_with(remedy)
                 .any(Resident::loses_an_annotation)
         {
-            description +=
-                " Without the annotation, pods get an address of any pool; --to names one instead.";
+            description += " Without the annotation, pods can get an address from any pool. To \
+                request a specific pool instead, use --to.";
         }
         if matches!(remedy, Remedy::Restart | Remedy::TemplateAnnotation) {
-            description += &format!(" Check first that {}.", crate::rollout::STRATEGY);
+            description += &format!(" First make sure that {}.", crate::rollout::STRATEGY);
             let mut workloads = self.residents_with(remedy).flat_map(|r| &r.workload);
             if workloads.any(|workload| workload.is("apps", "StatefulSet")) {
-                description += " Check also that each StatefulSet can spare a pod, because it \
-                                stops each pod before it starts the replacement.";
+                description += " Also make sure that each StatefulSet can tolerate losing one \
+                    pod, because a StatefulSet stops each pod before it starts the replacement.";
             }
         }
         if remedy == Remedy::Tunnel
             && let Some(nodes) = self.nodes_that_stall_calico()
         {
             description += &format!(
-                " Its rollout cannot end while {nodes}, so delete its pods on the nodes with these \
-                 tunnels instead, one at a time; `-o wide` names the nodes."
+                " A calico-node rollout cannot finish while {nodes}. To restart calico-node, \
+                 delete its pods one at a time on the nodes that have these tunnel addresses. Use \
+                 `-o wide` to list the nodes."
             );
         }
         if remedy == Remedy::CniConfiguration && self.postpone_calico_config().is_some() {
-            description += " Leave out calico-config for now.";
+            description += " Do not change calico-config yet.";
         }
         Some(step(description, commands))
     }

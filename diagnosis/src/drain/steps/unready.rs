@@ -12,8 +12,8 @@ use super::{Plan, Stage, step};
 const NAMED: usize = 5;
 
 /// What lets a rollout go on.
-pub(super) const REPAIR: &str =
-    "Repair each such node, or delete its Node if the machine is switched off for good";
+pub(super) const REPAIR: &str = "Repair each node that is not ready, or delete its Node object \
+    if the machine is permanently shut down";
 
 /// The names of at least one node, shown as a clause that says that they are not ready.
 pub(super) struct UnreadyNodes<'a>(BTreeSet<&'a str>);
@@ -29,10 +29,10 @@ impl fmt::Display for UnreadyNodes<'_> {
             .join(", ");
         match self.0.len() {
             1 => write!(f, "node {names} is not ready"),
-            count if count <= NAMED => write!(f, "the nodes {names} are not ready"),
+            count if count <= NAMED => write!(f, "nodes {names} are not ready"),
             count => {
                 let others = quantity(count - NAMED, "other", "others");
-                write!(f, "the nodes {names} and {others} are not ready")
+                write!(f, "nodes {names} and {others} are not ready")
             }
         }
     }
@@ -62,15 +62,15 @@ impl<'a> Plan<'a> {
         }
         let nodes = self.nodes_that_stall_calico()?;
         let mut description = format!(
-            "calico-config names the pool, and a change of it needs a rollout of calico-node, which \
-             cannot end while {nodes}: healthy nodes would keep the old configuration, too. \
-             {REPAIR}. Until then, leave calico-config as it is, and restart nothing."
+            "calico-config lists the pool. Changing calico-config requires a calico-node \
+             rollout, which cannot finish while {nodes}. Even healthy nodes would keep the old \
+             configuration. {REPAIR}. Until then, do not change calico-config or restart anything."
         );
         if self.pool.is_closed {
-            description += " If new pods get no address meanwhile, enable the pool again.";
-            return Some(self.with_way_back(step(description, [])));
+            description += " If new pods get no address in the meantime, re-enable the pool.";
+            return Some(self.with_way_back(step(description, []), "new pods get no address"));
         }
-        description += " Keep the pool enabled, or no new pod starts.";
+        description += " Keep the pool enabled, because new pods cannot start without it.";
         Some(step(description, []))
     }
 
@@ -96,15 +96,15 @@ impl<'a> Plan<'a> {
 
 fn stalled_workload(name: WorkloadName<'_>, nodes: &UnreadyNodes<'_>, is_held: bool) -> Stage {
     let mut description = format!(
-        "A rollout of {} {}/{} cannot end while {nodes}, because it has a pod there. {REPAIR}.",
+        "{} {}/{} cannot finish a rollout while {nodes}, because it has a pod there. {REPAIR}.",
         name.workload.kind, name.namespace, name.workload.name
     );
     if name.workload.is("apps", "StatefulSet") {
-        description += " Do not delete its other pods until then: a StatefulSet may not create a \
-             pod again while another is not ready.";
+        description += " Until then, do not delete the StatefulSet's other pods. A StatefulSet \
+            might not recreate a pod while another of its pods is not ready.";
     } else if !is_held {
-        description += " Or delete its pods on the other nodes one at a time, and wait until each \
-             is replaced; `-o wide` names them.";
+        description += " Alternatively, delete the workload's pods on the other nodes one at a \
+            time, and wait for each replacement pod. Use `-o wide` to list the pods.";
     }
     step(description, [])
 }

@@ -3,6 +3,7 @@
 use ipam::Error;
 use ipam::pools::{PoolError, enabled};
 use ipam::selector::Labels;
+use ipam_accounting::plural::quantity;
 
 use super::Side;
 use super::measure::Draft;
@@ -50,14 +51,15 @@ pub(super) fn last_resort(facts: &Facts<'_>, side: Side<'_>) -> Step {
     }
     if key.lack == Lack::SingleBlock {
         return Step::see(
-            "run fewer pods on the Windows node, which gets only one block",
+            "run fewer pods on the Windows node, because a Windows node gets only one block",
             runbooks::LOW_ROOM,
         );
     }
     let node = shortage.needs.keys().next();
     let node = node.map(|pods| facts.cache.node_text(pods.node));
     Step::run(
-        "a further pool with the same settings would not help, so see what limits the node",
+        "find out what limits the node, because another pool with the same settings would not \
+         help",
         Command::ipamctl("explain").value(format!("node/{}", node.unwrap_or_default())),
     )
 }
@@ -106,13 +108,13 @@ impl Replacement {
     fn condition(&self) -> String {
         let pool = self.name();
         match self {
-            Self::Similar(_) => format!("pool {pool} was meant"),
+            Self::Similar(_) => format!("{pool} is the intended pool"),
             Self::Existing { others, .. } if others.is_empty() => {
                 format!("the pods should use pool {pool}")
             }
             Self::Existing { others, .. } => {
                 let others = Affected::of(others).phrase(4);
-                format!("the pods should use pool {pool}, or else name another ({others})")
+                format!("the pods should use pool {pool}. If not, specify another pool ({others})")
             }
             Self::New(_) => format!("pool {pool} exists"),
         }
@@ -131,7 +133,7 @@ fn name_another_pool(
     let steps = match &replacement {
         Replacement::New(pool) => draft.trial.clone().advise(
             Change::AddPool(NewPool::clone(pool)),
-            "is needed because no other one has room",
+            "is needed because no other pool has an address for these pods",
         ),
         Replacement::Similar(_) | Replacement::Existing { .. } => Vec::new(),
     };
@@ -190,7 +192,7 @@ fn compare_labels(facts: &Facts<'_>, side: Side<'_>) -> Step {
                 continue;
             };
             let comparison = if serves_only_by_name(&other.pool) {
-                "serves only pods that name it".into()
+                "serves only pods that request it explicitly".into()
             } else if of_nodes.matches(&host.labels) {
                 mismatch(
                     &other.pool.namespace_selector,
@@ -200,24 +202,24 @@ fn compare_labels(facts: &Facts<'_>, side: Side<'_>) -> Step {
             } else {
                 mismatch(&other.pool.node_selector, &node, &host.labels)
             };
-            comparisons.push(format!("pool {} {comparison}", other.name));
+            comparisons.push(format!("Pool {} {comparison}", other.name));
         }
     }
     let more = comparisons.len().saturating_sub(QUOTED);
     comparisons.truncate(QUOTED);
     if more > 0 {
-        comparisons.push(format!("{more} more do not select it either"));
+        let others = quantity(more, "other pool does", "other pools do");
+        comparisons.push(format!("{others} not match either"));
     }
-    Step::say(format!(
-        "find out which pool is meant for the pod, and which label is missing: {}",
-        comparisons.join("; ")
-    ))
+    let task = "find out which pool the pod should use and which label is missing";
+    comparisons.insert(0, task.into());
+    Step::say(comparisons.join(". "))
 }
 
 /// Quotes a selector, and those labels of an object that it mentions.
 fn mismatch(selector: &str, object: &str, labels: &Labels) -> String {
     if selector.is_empty() {
-        return "is not for pods".into();
+        return "does not serve pods".into();
     }
     let is_of_key = |c: char| c.is_alphanumeric() || "-_./".contains(c);
     let words: Vec<_> = selector.split(|c| !is_of_key(c)).collect();
@@ -228,10 +230,10 @@ fn mismatch(selector: &str, object: &str, labels: &Labels) -> String {
         .map(|(key, value)| format!("{key}={value}"))
         .collect();
     if mentioned.is_empty() {
-        return format!("selects {selector}, and {object} has no such label");
+        return format!("uses the selector {selector}, and {object} has no such label");
     }
     format!(
-        "selects {selector}, and {object} has {}",
+        "uses the selector {selector}, and {object} has {}",
         mentioned.join(", ")
     )
 }
@@ -242,7 +244,7 @@ fn for_error(facts: &Facts<'_>, error: Option<&Error>) -> Step {
             edit_pool(facts, pool, "correct the selector")
         }
         Some(Error::InvalidConfig(_)) => Step::run(
-            "read the IPAM configuration, and correct it with the command `configure`",
+            "review the IPAM configuration, then correct it with `ipamctl configure`",
             Command::ipamctl("show --configuration"),
         ),
         _ => Step::run(

@@ -39,13 +39,13 @@ impl Planner<'_> {
             self.facts.cache.completeness().pods == Trust::Full && !self.facts.has_hidden_pods;
         if usable > 0 || !are_all_pods_read || self.draft.trial.has_users_in(&ranges) {
             let addresses = quantity(reserved, "address", "addresses");
-            let evidence = format!("{addresses} of {pools} cannot be assigned because of {by}");
+            let evidence = format!("{addresses} in {pools} cannot be assigned because of {by}");
             self.plan.evidence.push(evidence);
             return false;
         }
         let text = format!(
-            "remove the range of {pools} from {by}, unless pods, nodes, Services or other \
-             hosts use that range. A reservation also applies to pods that request the pool"
+            "if no pods, nodes, Services or other hosts use the range of {pools}, remove that \
+             range from {by}. A reservation applies even to pods that request the pool explicitly"
         );
         self.plan
             .steps
@@ -64,7 +64,7 @@ impl Planner<'_> {
             let evidence = self.held_back(&kept, fate);
             if self.would_suffice(sides, &kept, Vec::new()) {
                 // Their pods may still run, so a pool remains the fix.
-                let text = format!("before you add addresses, note that {evidence}");
+                let text = format!("before you add IP capacity, note that {evidence}");
                 self.plan.steps.push(Step::say(text));
             } else {
                 self.plan.evidence.push(evidence);
@@ -87,7 +87,7 @@ impl Planner<'_> {
         let blocks = emptied_blocks(self.facts.cache, &of_deleted_nodes);
         let is_enough = self.would_suffice(sides, &of_deleted_nodes, blocks);
         if is_enough && !self.facts.release_guard().forbids_releases() {
-            let text = "release the blocks of the deleted nodes, which are empty then";
+            let text = "then release the deleted nodes' empty blocks";
             self.plan.steps.push(Step::see(text, runbooks::KEPT_BLOCKS));
         }
         is_enough
@@ -131,11 +131,12 @@ impl Planner<'_> {
         }
         let names = spare
             .iter()
-            .map(|(cidr, node)| format!("{cidr} of node {node}"));
+            .map(|(cidr, node)| format!("{cidr} on node {node}"));
         self.plan.steps.push(Step::say(format!(
-            "wait for the release of an empty block ({}). calico-kube-controllers, or the operator \
-             in enforce mode, releases it after the grace period of 15 minutes by default. Take the \
-             next step only if the block stays or is not enough, or if you cannot wait",
+            "wait for an empty block to be released ({}). calico-kube-controllers, or the \
+             operator in enforce mode, releases an empty block after the grace period (15 minutes \
+             by default). Continue with the next step only if you cannot wait, if the block is not \
+             released, or if it is not enough",
             Affected::of(names).phrase(NAMED)
         )));
     }

@@ -79,7 +79,7 @@ impl Stage<'_> {
     pub(super) fn steps(&self, achieves: &str) -> Vec<Step> {
         if let Measure::FreeBlocks(blocks) = &self.measure {
             let blocks = quantity(blocks.len(), "empty block", "empty blocks");
-            let text = format!("release the {blocks} of deleted nodes");
+            let text = format!("release the {blocks} left by deleted nodes");
             return self.ending_with(vec![
                 Step::run(text, changes::release_empty_blocks()).with_effect(achieves),
             ]);
@@ -89,7 +89,7 @@ impl Stage<'_> {
             return Step::achieving(self.steps.clone(), achieves);
         };
         last.effect = Some(achieves.into());
-        let added = Step::achieving(self.steps.clone(), "helps only after the next step");
+        let added = Step::achieving(self.steps.clone(), "takes effect only after the next step");
         [added, naming].concat()
     }
 }

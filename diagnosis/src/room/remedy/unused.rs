@@ -141,7 +141,7 @@ impl<'a> Unused<'a> {
             Some(fate) if releases => evidence.push(format!("{leaked} leaked: {}", fate.reason())),
             Some(_) if !frees_blocks => {
                 evidence.push(format!(
-                    "{leaked} leaked, but a release would not be enough"
+                    "{leaked} leaked, but releasing leaks would not free enough addresses"
                 ));
             }
             _ => {}
@@ -150,10 +150,10 @@ impl<'a> Unused<'a> {
             let blocks = Affected::of(
                 self.kept
                     .iter()
-                    .map(|block| format!("{} of {}", block.cidr, block.node)),
+                    .map(|block| format!("{} on {}", block.cidr, block.node)),
             );
             evidence.push(format!(
-                "empty blocks of deleted nodes are kept ({}), each because {why}: see {}",
+                "empty blocks of deleted nodes ({}) are not released because {why}. See {}",
                 blocks.phrase(2),
                 runbooks::KEPT_BLOCKS
             ));

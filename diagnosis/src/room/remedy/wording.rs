@@ -26,32 +26,32 @@ pub(crate) enum Achievement {
 impl Achievement {
     /// Returns a clause that follows "this". `is_sure` is false if the addresses were only counted.
     pub(crate) fn clause(self, is_sure: bool) -> String {
-        let starts = if is_sure { "starts" } else { "should start" };
+        let lets = if is_sure { "lets" } else { "should let" };
         let makes = if is_sure { "makes" } else { "should make" };
         match self {
             Self::RestoresPool => "lets new pods use the pool again".into(),
             Self::StartsPods { started, waiting } => {
                 match (waiting, waiting.saturating_sub(started)) {
-                    (1, _) => format!("{starts} the pod"),
-                    (2, 0) => format!("{starts} both pods"),
-                    (_, 0) => format!("{starts} all {waiting} pods"),
-                    _ => format!("{starts} {started} of the {waiting} pods"),
+                    (1, _) => format!("{lets} the pod start"),
+                    (2, 0) => format!("{lets} both pods start"),
+                    (_, 0) => format!("{lets} all {waiting} pods start"),
+                    _ => format!("{lets} {started} of the {waiting} pods start"),
                 }
             }
-            Self::MakesRoom => format!("{makes} room for further pods"),
-            Self::PreparesNext => "prepares the next step".into(),
-            Self::NotEnough => "is not enough by itself".into(),
+            Self::MakesRoom => format!("{makes} addresses available for new pods"),
+            Self::PreparesNext => "is required for the next step".into(),
+            Self::NotEnough => "is not enough on its own".into(),
         }
     }
 }
 
 /// The evidence that borrowing would end a shortage.
 pub(super) const BORROWING_HELPS: &str =
-    "instead of adding a pool, you can switch strict affinity off if nothing needs it";
+    "if nothing requires strict affinity, you can turn it off instead of adding a pool";
 
 pub(super) fn wait_for_cooldown(seconds: u32) -> Step {
     Step::say(format!(
-        "wait up to {seconds} s: released addresses are in their cooldown"
+        "wait up to {seconds} s for the cooldown of the released addresses to end"
     ))
 }
 
@@ -64,8 +64,8 @@ pub(super) fn release_leaks(
     achieves: &str,
 ) -> Vec<Step> {
     let mut text = match count {
-        1 => "release the leak".into(),
-        count => format!("release the {count} leaks"),
+        1 => "release the leaked address".into(),
+        count => format!("release the {count} leaked addresses"),
     };
     let effect = match cooldown_seconds {
         0 => achieves.into(),
@@ -73,7 +73,7 @@ pub(super) fn release_leaks(
     };
     let permit = forecast.permit_if_engaged();
     if permit.is_some() {
-        text = format!("if the pods cannot wait for that, {text} yourself");
+        text = format!("if the pods cannot wait for the operator, {text} yourself");
     }
     let mut release = forecast.release(text, Forecast::release_all());
     // Without a command, the step only says why nothing may be released.
@@ -85,17 +85,19 @@ pub(super) fn release_leaks(
 
 /// Returns the step for so many addresses whose pods a dump lacks.
 pub(super) fn ask_for_whole_dump(count: usize) -> Step {
-    let addresses = quantity(count, "address", "addresses");
-    let text = format!("find out whether the {addresses} without a pod in the dump are leaked");
-    Step::run(text, Command::ipamctl("doctor --complete Pod"))
-        .after_checking("the dump has all pods of the cluster, or else examine the cluster itself")
+    let addresses = quantity(count, "address has", "addresses have");
+    let text = format!("check for leaks, because {addresses} no matching pod in the dump");
+    Step::run(text, Command::ipamctl("doctor --complete Pod")).after_checking(
+        "the dump contains every pod in the cluster. If it does not, run `ipamctl doctor` \
+         against the cluster instead",
+    )
 }
 
 /// Returns the evidence on so many addresses that a deleted or disabled pool would assign again.
 pub(super) fn unprotected_addresses(count: usize, example: IpAddr) -> String {
     let are = quantity(count, "address is", "addresses are");
     format!(
-        "{are} in use without an allocation, such as {example}, so the pool must stay disabled \
-         until such addresses are protected"
+        "{are} in use without an allocation (for example, {example}). Keep the pool disabled \
+         until every such address is protected"
     )
 }
