@@ -17,7 +17,7 @@ use crate::snapshot::ClusterClient;
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("settings").required(true).multiple(true))]
 pub struct ConfigureArgs {
-    /// Whether nodes may use only addresses of their own blocks.
+    /// Whether nodes can use only addresses from their own blocks.
     #[arg(long, visible_alias = "strictaffinity", value_name = "BOOL", group = "settings",
         value_parser = boolean)]
     pub strict_affinity: Option<bool>,
@@ -27,16 +27,16 @@ pub struct ConfigureArgs {
     #[arg(long, value_name = "N", group = "settings", value_parser = integer::<u32>)]
     pub max_blocks_per_host: Option<u32>,
 
-    /// Whether KubeVirt virtual machines keep their addresses. Needs Calico v3.32.
+    /// Whether KubeVirt virtual machines keep their addresses. Requires Calico v3.32.
     #[arg(long, value_enum, value_name = "MODE", group = "settings")]
     pub kubevirt_ip_persistence: Option<Persistence>,
 
-    /// Time in seconds, from 0 to 1200, during which a released address cannot be assigned again.
-    /// Needs Calico v3.33.
+    /// Seconds (0 to 1200) before a released address can be reassigned; 0 disables the cooldown.
+    /// Requires Calico v3.33.
     #[arg(long, value_name = "SECONDS", group = "settings", value_parser = cooldown)]
     pub ip_cooldown_seconds: Option<u32>,
 
-    /// Show the resulting configuration, and write nothing.
+    /// Show the resulting configuration without applying it.
     #[arg(long)]
     pub dry_run: bool,
 
@@ -60,7 +60,7 @@ pub enum Persistence {
 }
 
 #[derive(Debug, thiserror::Error)]
-#[error("{0:?} is not from 0 to 1200 seconds, such as 30 or 5m")]
+#[error("{0:?} is not a duration from 0 to 1200 seconds, such as 30 or 5m")]
 struct InvalidCooldown(String);
 
 /// A configuration with the settings of the command line.
@@ -174,7 +174,7 @@ fn require_stored(sent: &Config, stored: &Config) -> Result<(), Error> {
         Ok(())
     } else {
         Err(Error::Refused(format!(
-            "the API server has stored {}; all other settings were stored as requested",
+            "the API server stored {}. All other settings were stored as requested",
             differences.join(", and ")
         )))
     }

@@ -39,16 +39,17 @@ const FEW: u128 = 10;
 /// Arguments of `room`.
 #[derive(Debug, Args)]
 pub struct RoomArgs {
-    /// Count only the room of this node.
+    /// Show only this node. Default: all nodes.
     #[arg(long, value_name = "NAME", value_parser = node_name)]
     pub node: Option<String>,
 
-    /// Count for the pods of this namespace, whose labels and annotations choose pools. Default: a
-    /// namespace that has neither.
+    /// Calculate for pods in this namespace, whose labels and annotations select pools. Default: a
+    /// namespace without labels or annotations.
     #[arg(short, long, value_name = "NAME", value_parser = namespace_name)]
     pub namespace: Option<String>,
 
-    /// Number of rows in the tables of nodes and namespaces; 0 shows all, as the other formats do.
+    /// Maximum rows in the node and namespace tables; 0 shows all. Other output formats are not
+    /// limited.
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = integer::<usize>)]
     pub limit: usize,
 
@@ -67,7 +68,7 @@ impl RoomArgs {
     }
 }
 
-/// The addresses of one family that a node would get if it alone grew.
+/// How many more addresses of one family a node can get, assuming that no other node grows.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct RoomOfNode {
@@ -75,41 +76,43 @@ pub(crate) struct RoomOfNode {
     pub node: String,
     /// `IPv4` or `IPv6`.
     pub family: String,
-    /// Number of further pods that get an address: the sum of the next three fields.
+    /// Number of additional pods that can get an address: the sum of `own`, `claimable` and
+    /// `borrowable`.
     pub room: u128,
     /// Free addresses in the node's blocks.
     pub own: u128,
-    /// Addresses in the blocks that it would claim.
+    /// Addresses in the blocks that the node can still claim.
     pub claimable: u128,
-    /// Addresses that it would then borrow from the blocks of others.
+    /// Addresses that the node can then borrow from other nodes' blocks.
     pub borrowable: u128,
-    /// Its blocks in these pools.
+    /// Number of the node's blocks in these pools.
     pub blocks: usize,
-    /// Number of blocks that it may have; missing if it gets no address at all.
+    /// Maximum number of blocks for the node; missing if the node cannot get any address.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub block_limit: Option<u32>,
-    /// Its pods that have not finished; missing if a dump may lack some.
+    /// Number of unfinished pods on the node; missing if the dump may be incomplete.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pods: Option<u32>,
-    /// Those of its pods that wait for an address of these pools.
+    /// Number of pods on the node that are waiting for an address from these pools.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub waiting: usize,
-    /// Number of pods that its kubelet accepts, if known.
+    /// The kubelet's pod limit, if known.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_pods: Option<u32>,
-    /// Whether its addresses end before its kubelet accepts no more pods.
+    /// Whether the node runs out of addresses before it reaches the kubelet's pod limit.
     pub runs_out: bool,
-    /// Whether it cannot borrow and is about to need a block, like more nodes than blocks are left.
+    /// Whether the node cannot borrow and will soon need a block, while there are more such nodes
+    /// than blocks left.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub contested: bool,
-    /// Pools that it may use, in the order in which it tries them.
+    /// Pools that the node can use, in the order in which it tries them.
     pub pools: Vec<String>,
     /// What limits the room: `pool-full`, `no-free-block`, `block-limit`, `strict-affinity`,
     /// `no-new-blocks`, `selector`, `reservation`, `no-pool`, `configuration` or `undecodable`.
     pub limit: &'static str,
     /// Explanation of the limit.
     pub reason: String,
-    /// What gives the node more room.
+    /// Suggested steps that increase the IP capacity of the node.
     pub remedy: String,
 }
 
@@ -125,7 +128,7 @@ impl Item for RoomOfNode {
     }
 }
 
-/// What an enabled pool has for further nodes.
+/// The capacity of an enabled pool for additional nodes.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct RoomOfPool {
@@ -141,7 +144,7 @@ pub(crate) struct RoomOfPool {
     pub unclaimed_blocks: u128,
     /// Empty blocks that this version of Calico would take over.
     pub empty_blocks: u128,
-    /// Number of further nodes that can get a block.
+    /// Number of additional nodes that can get a block.
     pub more_nodes: u128,
 }
 
@@ -165,21 +168,22 @@ impl From<PoolRoom> for RoomOfPool {
 pub(crate) struct RoomSummary {
     /// Number of the nodes in `items`.
     pub nodes: usize,
-    /// Number of those whose next pod gets no address.
+    /// Number of these nodes that have no address left for a new pod.
     pub without_room: usize,
-    /// Nodes that are left out, because no pool is meant for them and no pod there needs one.
+    /// Nodes that are omitted because no pool is intended for them and none of their pods needs an
+    /// address.
     pub without_pool: Vec<String>,
     /// The enabled pools; with `--node` or `--namespace`, those in `items`.
     pub pools: Vec<RoomOfPool>,
-    /// The namespaces that name their pools, the tightest first; none with `--node` or
+    /// Namespaces that request specific pools, lowest room first; empty with `--node` or
     /// `--namespace`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub namespaces: Vec<RoomOfNamespace>,
-    /// Whether the datastore is locked, so that no pod gets an address whatever the room.
+    /// Whether the datastore is locked, in which case no pod can get an address.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub locked: bool,
-    /// What could not be judged, because objects are missing or cannot be decoded. Missing if the
-    /// count is complete.
+    /// What could not be evaluated because objects are missing or cannot be decoded. Missing if the
+    /// result is complete.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub not_judged: Vec<String>,
 }
@@ -196,7 +200,7 @@ fn selected_nodes(loaded: &Loaded, only: Option<&str>) -> Result<Vec<NodeId>, Er
     {
         Some(id) => Ok(vec![id]),
         None if cache.has_node(name) => Err(Error::Refused(format!(
-            "node {name} cannot be decoded: run `ipamctl check --only findings` to see why"
+            "node {name} cannot be decoded. Run `ipamctl check --only findings` to see why"
         ))),
         None => Err(Error::NotFound(format!("node {name}"))),
     }
@@ -209,13 +213,14 @@ fn namespace_request(loaded: &Loaded, name: &str) -> Result<NamespaceRequest, Er
         return Err(Error::NotFound(match loaded.cluster {
             Some(_) => format!("namespace {name}"),
             None => {
-                format!("the Namespace object {name}, whose labels and annotations choose pools,")
+                format!("the Namespace object {name}, which is needed to select pools,")
             }
         }));
     };
     request.name = Some(name.into());
     request.labels = labels.clone();
-    let refused = |why: String| Error::Refused(format!("no pod of namespace {name} starts: {why}"));
+    let refused =
+        |why: String| Error::Refused(format!("pods in namespace {name} cannot start: {why}"));
     let asked = loaded.dump.requests.of(name, "");
     if let PodRequest::Any { pools, families } = asked.map_err(|e| refused(e.to_string()))? {
         request.families = families;
@@ -223,7 +228,7 @@ fn namespace_request(loaded: &Loaded, name: &str) -> Result<NamespaceRequest, Er
             request.pools[at] = cidrs_of_pools(&loaded.pools(), names).map_err(|pool| {
                 let key = POOLS[at];
                 refused(format!(
-                    "its annotation {key} names pool {pool:?}, which does not exist"
+                    "the namespace annotation {key} requests pool {pool:?}, which does not exist"
                 ))
             })?;
         }
@@ -242,12 +247,15 @@ fn check_input(loaded: &Loaded) -> Result<(), Error> {
     ];
     if let Some((kind, _)) = lacking.into_iter().find(|(_, lacks)| *lacks) {
         return Err(Error::Refused(format!(
-            "the room cannot be counted, because objects of kind {kind} are missing: `ipamctl \
-             collect FILE` writes a dump with all that are needed"
+            "cannot calculate IP capacity because {kind} objects are missing. Create a complete \
+             dump with `ipamctl collect FILE`"
         )));
     }
     if loaded.known_config().is_none() {
-        note("note: the IPAM configuration is unknown; strict affinity would leave less room");
+        note(
+            "note: the IPAM configuration is unknown. If strict affinity is on, nodes may have \
+             less room than shown",
+        );
     }
     Ok(())
 }
@@ -302,7 +310,7 @@ fn count(loaded: &Loaded, args: &RoomArgs, has_namespaces: bool) -> Result<Rooms
     if has_other_ipam {
         let mut rooms = Rooms::default();
         if known.facts().scope.assigner().is_none() {
-            let phrase = "whether any node gets its addresses from Calico's IPAM";
+            let phrase = "whether any node gets its addresses from Calico IPAM";
             rooms.summary.not_judged.push(phrase.into());
         }
         return Ok(rooms);
@@ -331,7 +339,8 @@ fn count(loaded: &Loaded, args: &RoomArgs, has_namespaces: bool) -> Result<Rooms
         let named = NamedPools::of(&loaded.dump.requests);
         of_namespaces = named.rooms(&mut survey, facts.cache, facts.scope, facts.pools);
     } else {
-        let phrase = "the pools that namespaces name, because listing namespaces is forbidden";
+        let phrase = "the pools that namespace annotations request, because you are not allowed \
+                      to list namespaces";
         summary.not_judged.push(phrase.into());
     }
     of_namespaces.sort_by_key(NamespaceRoom::total);
@@ -435,7 +444,8 @@ fn note_unknown_take_over(loaded: &Loaded, pools: &[PoolRoom]) {
     if takes_over.is_none() && pools.iter().any(is_crowded) {
         let since = Feature::EmptyBlockTakeOver.since();
         note(format_args!(
-            "note: the version of Calico is unknown; before {since}, no empty block is taken over"
+            "note: the Calico version is unknown. The figures assume that a node can take over \
+             the empty blocks of other nodes, which requires Calico {since} or later"
         ));
     }
 }
@@ -500,7 +510,10 @@ pub(crate) fn run(args: &RoomArgs) -> Result<CommandResult, Error> {
         let has_namespaces = args.is_about_all() && namespaces::read(&mut loaded)?;
         let mut rooms = count(&loaded, args, has_namespaces)?;
         if loaded.is_narrow() && !rooms.remedies.is_empty() {
-            note("note: leaks were not looked for; without --node, the remedy counts them in");
+            note(
+                "note: --node skips the search for leaks. Run without --node to include leaked \
+                 addresses in the suggested steps",
+            );
         } else if loaded.cluster.is_some() && !rooms.remedies.is_empty() {
             if rooms.remedies.iter().any(Remedy::releases) {
                 // Namespaces may opt out, and a pod that has just started may have looked leaked.

@@ -37,12 +37,11 @@ pub(crate) const USAGE: &str = "ipamctl split [OPTIONS] <POOL> <NUMBER>\n       
 #[command(
     override_usage = USAGE,
     after_long_help = "\
-The datastore must be locked while a pool is split. Run `ipamctl lock` before, and `ipamctl unlock` \
-     after the split. Pools that the Tigera operator manages are refused: add other pools, and see \
-`ipamctl drain NAME`."
+Run `ipamctl lock` before the split and `ipamctl unlock` after it. You cannot split a pool that \
+     the Tigera operator manages. Add other pools and use `ipamctl drain NAME` instead."
 )]
 pub struct SplitArgs {
-    /// Name of the pool, and the number of parts: a power of two.
+    /// Pool name and number of parts, which must be a power of two.
     #[arg(value_names = ["POOL", "NUMBER"], num_args = 1..=2, required = true,
         allow_negative_numbers = true)]
     pub pool_and_number: Vec<String>,
@@ -55,7 +54,7 @@ pub struct SplitArgs {
     #[arg(long, value_name = "CIDR", conflicts_with = "name", value_parser = cidr)]
     pub cidr: Option<IpNet>,
 
-    /// Show the resulting pools, and write nothing.
+    /// Show the resulting pools without creating them.
     #[arg(long)]
     pub dry_run: bool,
 
@@ -136,11 +135,16 @@ impl SplitArgs {
             [pool, number] if self.name.is_none() && self.cidr.is_none() => {
                 (Some(pool.as_str()), number)
             }
-            _ => return refused("the pool is given twice"),
+            _ => {
+                return refused(
+                    "the pool is specified twice. Use only one of the POOL argument, --name and \
+                     --cidr",
+                );
+            }
         };
         let pool = pool.map(pool_name).transpose().map_err(Error::Refused)?;
         if pool.is_none() && self.cidr.is_none() {
-            return refused("no pool is given: add its name, or --cidr");
+            return refused("no pool is specified. Add the pool name or --cidr");
         }
         match integer::<u32>(number) {
             Ok(parts) if parts >= 2 && parts.is_power_of_two() => Ok(Request {
@@ -148,7 +152,7 @@ impl SplitArgs {
                 number: parts,
             }),
             _ => refused(format!(
-                "{number:?} is not a power of two of at least 2, such as 4"
+                "{number:?} is not a valid number of parts. Use a power of two, such as 2, 4 or 8"
             )),
         }
     }
@@ -225,7 +229,10 @@ fn with_lock_reminder(cluster: &ClusterClient, e: Error) -> Error {
         Ok(row) if row.value.ready == Some(false) => "",
         _ => return e,
     };
-    Error::Refused(format!("{}; the datastore stays locked{advice}", chain(&e)))
+    Error::Refused(format!(
+        "{}. The datastore remains locked{advice}",
+        chain(&e)
+    ))
 }
 
 fn run_on(
@@ -245,8 +252,9 @@ fn run_on(
     };
     if PoolControllers::of(&pool).tigera_operator {
         return refused(format!(
-            "the Tigera operator manages pool {0}, and would undo the split. Do not split its entry \
-             in the Installation either: add other pools, and see `ipamctl drain {0}`",
+            "the Tigera operator manages pool {0} and would undo the split. Do not split its \
+             entry in the Installation either. Instead, add other pools and run \
+             `ipamctl drain {0}`",
             pool.key
         ));
     }
@@ -259,7 +267,7 @@ fn run_on(
     if !args.dry_run {
         // This comes last, so that nobody locks the datastore in vain.
         if information(cluster)?.value.ready != Some(false) {
-            return refused("the datastore is not locked: run `ipamctl lock` first");
+            return refused("the datastore is not locked. Run `ipamctl lock` first");
         }
         cluster.wait(split(&cluster.store, &pool, &remaining.pools))?;
     }
@@ -278,9 +286,9 @@ fn run_on(
 fn opt_out_warning(pool: &str, parts: &[PlannedPart]) -> String {
     let names: Vec<&str> = parts.iter().map(|part| part.name.as_str()).collect();
     format!(
-        "warning: optOut.pools of the operator names pool {pool}, which the split deletes: to keep \
-         its addresses excluded from releases, add the new pools there before you remove the \
-         entry: {}",
+        "warning: the split deletes pool {pool}, which is listed in the operator's optOut.pools. \
+         To keep its addresses excluded from releases, add the new pools ({}) to optOut.pools \
+         before you remove the old entry",
         names.join(", ")
     )
 }
@@ -326,7 +334,7 @@ fn remaining_parts(
             continue;
         };
         if there.value.cidr.as_ref() != Ok(cidr) {
-            return refused(format!("a pool {name} with another CIDR exists"));
+            return refused(format!("pool {name} already exists with a different CIDR"));
         }
         if there.value.deleting || there.value.disabled && !pool.value.disabled {
             return refused(format!(
@@ -358,13 +366,13 @@ async fn split(
             Ok(row) if is_as_sent(part, &row) => created.push(row),
             Ok(row) => {
                 created.push(row);
-                let why = format!("the API server has changed the settings of pool {name}");
+                let why = format!("the API server changed the settings of pool {name}");
                 return undo_and_fail(store, &created, &why).await;
             }
             Err(StoreError::Unavailable(why)) => {
                 return refused(format!(
-                    "pool {name} may have been created or not: {why}; run the command again to \
-                     finish the split"
+                    "could not confirm that pool {name} was created: {why}. Run the command \
+                     again to finish the split"
                 ));
             }
             Err(e) => {
@@ -375,7 +383,7 @@ async fn split(
     }
     disable_and_delete(store, pool).await.or_else(|e| {
         refused(format!(
-            "the new pools exist, but pool {} could not be deleted: {}; run the command again to \
+            "the new pools exist, but pool {} could not be deleted: {}. Run the command again to \
              finish the split",
             pool.key,
             chain(&e)
@@ -438,8 +446,9 @@ async fn disable_and_delete(
             continue;
         } else {
             return refused(
-                "it is disabled, but Calico has not removed its finalizer within a minute: check \
-                 that calico-kube-controllers is running, and do not delete the pool yourself",
+                "the pool is disabled, but Calico did not remove its finalizer within a minute. \
+                 Check that calico-kube-controllers is running, and do not delete the pool \
+                 manually",
             );
         };
         steps += 1;
@@ -469,13 +478,13 @@ async fn undo_and_fail(
     for row in created {
         if let Err(e) = disable_and_delete(store, row).await {
             return refused(format!(
-                "{why}; the changes could not be undone ({}); run the command again to finish the \
-                 split",
+                "{why}. The changes could not be undone ({}). Run the command again to finish \
+                 the split",
                 chain(&e)
             ));
         }
     }
-    refused(format!("{why}; the pool was not changed"))
+    refused(format!("{why}. The original pool was not changed"))
 }
 
 #[cfg(test)]

@@ -23,7 +23,7 @@ use crate::watch::{WatchArgs, watched};
 /// Arguments of `top`.
 #[derive(Debug, Args)]
 pub struct TopArgs {
-    /// What to count.
+    /// How to group the addresses.
     #[arg(value_enum, value_name = "KIND")]
     pub by: Grouping,
 
@@ -58,7 +58,7 @@ pub enum Grouping {
     Pools,
 }
 
-/// Use of addresses by a node, namespace or pool.
+/// Address usage of a node, namespace or pool.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
 pub(crate) struct Usage {
     /// `node`, `namespace` or `ippool`.
@@ -78,7 +78,7 @@ pub(crate) struct Usage {
     pub blocks: u128,
     /// Free addresses in these blocks.
     pub free: u128,
-    /// Percentage of the pool's free addresses that lie in existing blocks. Near 100, new nodes
+    /// Percentage of the pool's free addresses that are in existing blocks. Near 100, new nodes
     /// must borrow addresses.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fragmentation: Option<u8>,
@@ -291,7 +291,8 @@ fn stranded_text(all: &[Usage], screen: &Screen) -> String {
     for row in all.iter().filter(|row| row.stranded > 0) {
         *counts.entry(row.reason).or_default() += row.stranded;
     }
-    let line = |(reason, n): (&str, u128)| screen.fold(&format!("Stranded: {n} ({reason})."), 0);
+    let line =
+        |(reason, n): (&str, u128)| screen.fold(&format!("Stranded addresses: {n} ({reason})."), 0);
     counts.into_iter().map(line).collect()
 }
 

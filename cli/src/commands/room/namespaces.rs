@@ -8,7 +8,8 @@ use serde::Serialize;
 use crate::Error;
 use crate::snapshot::Loaded;
 
-/// The addresses of one family that the pods of a namespace would get from the pools that it names.
+/// How many more addresses of one family the pods in a namespace can get from the pools that the
+/// namespace requests.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct RoomOfNamespace {
@@ -16,12 +17,13 @@ pub(crate) struct RoomOfNamespace {
     pub namespace: String,
     /// `IPv4` or `IPv6`.
     pub family: String,
-    /// The pools that its annotation names.
+    /// The pools that the namespace annotation requests.
     pub pools: Vec<String>,
-    /// Number of further pods that get an address on the tightest node that has pods of the
-    /// namespace, or on any node if it has no pods.
+    /// Number of additional pods that can get an address on the node with the least room. Only
+    /// nodes that run the namespace's pods are considered, or any node if the namespace has no
+    /// pods.
     pub room: u128,
-    /// Number of such nodes on which its next pod gets no address.
+    /// Number of these nodes that have no address left for a new pod in the namespace.
     pub nodes_without_room: usize,
     /// Explanation of the limit.
     pub reason: String,

@@ -12,7 +12,8 @@ use ipam_diagnosis::{Affected, Facts, Forecast, Remedies, RoomAdvice, Step, Targ
 use super::RoomOfNode;
 
 /// The remedy for a node that never meets its limit.
-const NEEDS_NOTHING: &str = "do nothing: the node has room for all pods that its kubelet accepts";
+const NEEDS_NOTHING: &str = "no action is needed, because the node has enough addresses to reach \
+    its kubelet's pod limit";
 
 /// A row, and what it was made from.
 pub(super) struct Counted {
@@ -77,6 +78,30 @@ impl Counted {
     }
 }
 
+/// Describes the limit that some nodes meet; `None` if it needs no remedy. `is_full` says that none
+/// of them has an address left.
+fn describe_limit(key: &Key, names: &Affected, is_full: bool) -> Option<String> {
+    let Key { limit, reason, .. } = key;
+    let (noun, has, each) = match names.count {
+        1 => ("Node", "has", ""),
+        _ => ("Nodes", "have", " on each node"),
+    };
+    let nodes = format!("{noun} {}", names.phrase(2));
+    match key.standing {
+        Standing::RunsOut if is_full => Some(format!(
+            "{nodes} {has} no address left for a new pod ({limit}). Cause{each}: {reason}."
+        )),
+        Standing::RunsOut => Some(format!(
+            "{nodes} can run out of addresses ({limit}). Expected cause{each}: {reason}."
+        )),
+        Standing::Borrows => Some(format!(
+            "{nodes} cannot claim another block ({limit}), so new pods must borrow addresses \
+             from other blocks."
+        )),
+        Standing::Fine => None,
+    }
+}
+
 /// Fills in the remedy of each row, which must be sorted by room. Returns those that are needed.
 pub(super) fn for_nodes(
     facts: &Facts<'_>,
@@ -105,21 +130,14 @@ pub(super) fn for_nodes(
             }
         };
         let steps = steps.unwrap_or_else(|| vec![Step::say(NEEDS_NOTHING)]);
-        let names = Affected::of(members.iter().map(|member| &member.row.node)).phrase(2);
-        let cause = match key.standing {
-            Standing::RunsOut if members.iter().all(|member| member.row.room == 0) => {
-                Some(key.reason)
-            }
-            Standing::RunsOut => Some(format!("once the room is used up, {}", key.reason)),
-            Standing::Borrows => Some("no block is left, so further pods borrow addresses".into()),
-            Standing::Fine => None,
-        };
+        let names = Affected::of(members.iter().map(|member| &member.row.node));
+        let is_full = members.iter().all(|member| member.row.room == 0);
+        let cause = describe_limit(&key, &names, is_full);
         let remedy = Step::joined(&steps, target);
         for member in members {
             member.row.remedy.clone_from(&remedy);
         }
         if let Some(cause) = cause {
-            let cause = format!("{} ({names}): {cause}", key.limit);
             // Both families may meet the same limit.
             match remedies.iter_mut().find(|known| known.cause == cause) {
                 Some(known) => {
@@ -144,12 +162,12 @@ pub(super) fn for_namespaces(facts: &Facts<'_>, full: &[AnyFinding]) -> Vec<Reme
     let groups = Remedies::new(&facts).groups(full);
     let remedies = groups.into_iter().filter_map(|group| {
         let first = group.findings.first()?;
-        let mut cause = format!("Namespace {} {}", first.object.name, first.message);
+        let mut cause = format!("Namespace {} {}.", first.object.name, first.message);
         let others = group.findings[1..]
             .iter()
             .map(|finding| &finding.object.name);
         if group.findings.len() > 1 {
-            cause += &format!("; likewise {}", Affected::of(others).phrase(3));
+            cause += &format!(" The same applies to {}.", Affected::of(others).phrase(3));
         }
         let steps = group.steps;
         Some(Remedy { cause, steps })

@@ -17,7 +17,8 @@ pub(super) fn verdict(rows: &[RoomOfNode], summary: &RoomSummary, target: &Targe
     if summary.locked {
         let doctor = Command::ipamctl("doctor").line(target);
         sentences.push(format!(
-            "The datastore is locked, so no pod gets an address, whatever the room: run `{doctor}`."
+            "The datastore is locked, so no pod can get an address, even on nodes with free \
+             addresses. Run `{doctor}`."
         ));
     }
     sentences.extend(full_nodes(summary));
@@ -31,19 +32,19 @@ pub(super) fn verdict(rows: &[RoomOfNode], summary: &RoomSummary, target: &Targe
     let contested = BTreeSet::from_iter(contested.map(|row| &row.node)).len();
     if contested > 0 {
         sentences.push(format!(
-            "{contested} nodes cannot borrow and are about to need a block, but fewer are left: add \
-             a pool."
+            "{contested} nodes will soon need a new block and cannot borrow addresses, but there \
+             are not enough blocks left for all of them. Add a pool."
         ));
     }
     if !summary.without_pool.is_empty() {
         let names = Affected::of(&summary.without_pool).phrase(NAMED);
         sentences.push(format!(
-            "No pool is meant for {names}, where no pod needs an address now."
+            "No pool is intended for {names}, and no pod there currently needs an address."
         ));
     }
     sentences.extend(NotJudged(summary.not_judged.clone()).sentence());
     if sentences.is_empty() {
-        sentences.push("No node gets its addresses from Calico's IPAM.".into());
+        sentences.push("No node gets its addresses from Calico IPAM.".into());
     }
     sentences.join(" ")
 }
@@ -52,9 +53,9 @@ fn full_nodes(summary: &RoomSummary) -> Option<String> {
     let all = summary.nodes;
     match summary.without_room {
         0 => None,
-        _ if all == 1 => Some("The next pod gets no address on this node.".into()),
+        _ if all == 1 => Some("New pods cannot get an address on this node.".into()),
         full => Some(format!(
-            "The next pod gets no address on {full} of {all} nodes."
+            "New pods cannot get an address on {full} of {all} nodes."
         )),
     }
 }
@@ -67,28 +68,26 @@ fn overdrawn_nodes(rows: &[RoomOfNode]) -> Option<String> {
     let others = match nodes.len() - 1 {
         0 => String::new(),
         more => format!(
-            "; likewise on {}",
+            " The same problem affects {}.",
             quantity(more, "more node", "more nodes")
         ),
     };
     Some(format!(
-        "On node {}, {} pods wait, and only {} an address{others}.",
-        first.node,
-        first.waiting,
-        quantity(first.room, "gets", "get")
+        "On node {}, {} pods are waiting for an IP address, but only {} can get one.{others}",
+        first.node, first.waiting, first.room
     ))
 }
 
 fn full_namespaces(summary: &RoomSummary) -> Option<String> {
     let full = summary.namespaces.iter().filter(|row| row.room == 0);
     let names = Affected::of(BTreeSet::from_iter(full.map(|row| &row.namespace)));
-    let (noun, named) = match names.count {
+    let (noun, requester) = match names.count {
         0 => return None,
-        1 => ("namespace", "it names"),
-        _ => ("the namespaces", "they name"),
+        1 => ("namespace", "the namespace requests"),
+        _ => ("namespaces", "these namespaces request"),
     };
     Some(format!(
-        "The next pod of {noun} {} gets no address from the pools that {named}.",
+        "New pods in {noun} {} cannot get an address from the pools that {requester}.",
         names.phrase(NAMED)
     ))
 }
@@ -99,11 +98,12 @@ fn all_clear(rows: &[RoomOfNode], summary: &RoomSummary) -> Option<String> {
     let sentence = if rows.is_empty() {
         return None;
     } else if !summary.namespaces.is_empty() {
-        "A pod that names no pool gets an address on each node."
+        "Every node has an address for a new pod that does not request a specific pool."
     } else if rows.iter().all(reaches_pod_limit) {
-        "Each node could reach the pod limit of its kubelet, if it alone grew."
+        "Each node has enough addresses to reach its kubelet's pod limit, assuming that the \
+         other nodes do not grow."
     } else {
-        "The next pod gets an address on each node."
+        "Every node has an address for a new pod."
     };
     Some(sentence.into())
 }

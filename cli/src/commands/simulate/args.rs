@@ -29,19 +29,18 @@ const MAX_BLOCKS: usize = 600_000;
         .conflicts_with_all(["from", "kubeconfig", "context", "complete", "node_labels", "on_nodes",
             "namespace", "add_pool", "pool_selector", "disable_pool", "reclaim_leaks"]),
     after_long_help = "\
-Pools, reservations and settings change first. Then the pods that wait for an address get one, the \
-     new nodes join and are filled one after the other, and the further pods start. The commands \
-     that create new pools and reservations are printed if that is safe. The exit status is 2 if it is \
-     not, if a pod or tunnel gets no address, or if `check` would have a new finding about a pool; \
-     for a planned cluster, if addresses are missing with every block size."
+Changes to pools, reservations and settings apply first, followed by waiting pods, new nodes \
+     and added pods. If new pools and reservations are safe to create, the commands are printed. \
+     The exit status is 2 if they are unsafe, if a pod or tunnel gets no address, or if `check` \
+     would report a new pool finding. For a planned cluster, it is 2 if no block size works."
 )]
 pub struct SimulateArgs {
-    /// Add this number of nodes, at most 10000.
+    /// Number of nodes to add, at most 10000.
     #[arg(long, value_name = "N", group = "changes",
         value_parser = count::<1, MAX_NODES>, allow_negative_numbers = true)]
     pub add_nodes: Option<usize>,
 
-    /// The same as --add-nodes, but without a kubeconfig or --from, it implies --new-cluster.
+    /// Like --add-nodes, but implies --new-cluster if there is no kubeconfig or --from.
     #[arg(long, value_name = "N", group = "changes", value_parser = count::<1, MAX_NODES>,
         allow_negative_numbers = true)]
     pub nodes: Option<usize>,
@@ -51,29 +50,28 @@ pub struct SimulateArgs {
         value_parser = label)]
     pub node_labels: Vec<(String, String)>,
 
-    /// Number of pods on each new node. Default: the average of the cluster; in a plan 110, or
-    /// none if --add-pods is given.
+    /// Pods on each new node. Default: the cluster average. For a planned cluster: 110, or 0 with
+    /// --add-pods.
     #[arg(long, value_name = "N", requires = "new_nodes", value_parser = count::<0, 10_000>,
         allow_negative_numbers = true)]
     pub pods_per_node: Option<usize>,
 
-    /// Add this number of pods, spread evenly over the old and new nodes.
+    /// Number of pods to add, spread evenly across existing and new nodes.
     #[arg(long, visible_alias = "pods", value_name = "N", group = "changes",
         value_parser = count::<1, MAX_PODS>, allow_negative_numbers = true)]
     pub add_pods: Option<usize>,
 
-    /// Spread the pods of --add-pods only over the nodes that match this selector of Calico.
+    /// Place the --add-pods pods only on nodes that match this Calico selector.
     #[arg(long, value_name = "SELECTOR", requires = "add_pods", value_parser = selector)]
     pub on_nodes: Option<Selector>,
 
-    /// Namespace of all new pods, whose labels and annotations choose their pools. Default: one
-    /// that has neither.
+    /// Namespace of the new pods, whose labels and annotations select pools. Default: a namespace
+    /// without either.
     #[arg(short, long, value_name = "NAME", value_parser = namespace_name)]
     pub namespace: Option<String>,
 
-    /// Add a pool with the encapsulation of the others, or with a name such as POOL-2 with all
-    /// settings of POOL. Nodes try pools in the order of their names. Default name: new-pool,
-    /// new-pool-2 and so on.
+    /// Add a pool with the existing pools' encapsulation. A name such as POOL-2 copies all settings
+    /// from POOL. Nodes try pools in name order. Default names: new-pool, new-pool-2 and so on.
     #[arg(long, value_name = "[NAME=]CIDR", group = "changes", value_parser = new_pool)]
     pub add_pool: Vec<(Option<String>, IpNet)>,
 
@@ -85,8 +83,8 @@ pub struct SimulateArgs {
     #[arg(long, value_name = "POOL", group = "changes", value_parser = pool_or_cidr)]
     pub disable_pool: Vec<String>,
 
-    /// Block size of a new pool, or of an existing one, whose pods and tunnels then get their
-    /// addresses again. In a plan: the sizes to compare, separated by commas.
+    /// Block size (prefix length) of a new or existing pool. An existing pool's addresses are
+    /// reassigned. For a planned cluster: comma-separated sizes to compare.
     #[arg(long, value_name = "[POOL=]SIZE", group = "changes", value_delimiter = ',',
         value_parser = block_size)]
     pub block_size: Vec<(Option<String>, u8)>,
@@ -96,32 +94,32 @@ pub struct SimulateArgs {
         value_parser = reserved)]
     pub reserve: Vec<IpNet>,
 
-    /// Switch strict affinity on, or with `false` off.
+    /// Turn strict affinity on, or off with `false`.
     #[arg(long, value_name = "BOOL", group = "changes", num_args = 0..=1,
         default_missing_value = "true", value_parser = boolean)]
     pub strict_affinity: Option<bool>,
 
-    /// Set the limit of blocks per node and address family; 0 means the default of 20. Requires
-    /// strict affinity.
+    /// Maximum blocks per node and address family; 0 means the default of 20. Requires strict
+    /// affinity.
     #[arg(long, value_name = "N", group = "changes", value_parser = integer::<u32>,
         allow_negative_numbers = true)]
     pub max_blocks_per_host: Option<u32>,
 
-    /// Release the leaked addresses that nothing holds back, and the empty blocks of departed nodes.
+    /// Release the leaked addresses that no safeguard protects, and the empty blocks of deleted
+    /// nodes.
     #[arg(long, group = "changes")]
     pub reclaim_leaks: bool,
 
-    /// Plan a new cluster instead of reading one: show which prefix its pool needs, for IPv4 and for
-    /// IPv6, and recommend a block size.
+    /// Plan a new cluster, and recommend IPv4 and IPv6 pool sizes and a block size.
     #[arg(long, group = "changes")]
     pub new_cluster: bool,
 
-    /// Plan a new cluster instead of reading one: compare block sizes for a pool with this CIDR.
+    /// Plan a new cluster, and compare block sizes for a pool with this CIDR.
     #[arg(long, value_name = "CIDR", group = "changes", value_parser = cidr)]
     pub cidr: Option<IpNet>,
 
-    /// In a plan: number of tunnel addresses of each node, one each for IP in IP, VXLAN and
-    /// WireGuard. Default: 1.
+    /// Tunnel addresses per node in a planned cluster, one each for IP in IP, VXLAN and WireGuard.
+    /// Default: 1.
     #[arg(long, value_name = "N", value_parser = count::<0, 3>, allow_negative_numbers = true)]
     pub tunnels: Option<usize>,
 
@@ -149,7 +147,7 @@ enum InvalidValue {
     Count { least: usize, most: usize },
     #[error("expected a label such as zone=a")]
     Label,
-    #[error("{0}; expected a selector of Calico such as \"zone == 'a'\"")]
+    #[error("{0}; expected a Calico selector such as \"zone == 'a'\"")]
     Selector(<Selector as std::str::FromStr>::Err),
     #[error("expected a pool and its selector, such as \"new-pool=zone == 'a'\"")]
     PoolSelector,
@@ -241,7 +239,7 @@ pub(super) fn check_block_size(cidr: IpNet, size: u8) -> Result<(), Error> {
     }
     if size < cidr.prefix_len() {
         return refused(format!(
-            "{cidr} is smaller than one block of size {size}: choose another --block-size"
+            "{cidr} is smaller than one /{size} block. Choose another --block-size"
         ));
     }
     Ok(())
@@ -287,8 +285,8 @@ impl SimulateArgs {
         };
         let is_limit = config.max_blocks_per_host > 0 && !config.strict_affinity;
         let remedy = match self.strict_affinity {
-            None if is_limit => ": add --strict-affinity",
-            Some(false) if is_limit => ": use --max-blocks-per-host 0",
+            None if is_limit => ". Add --strict-affinity",
+            Some(false) if is_limit => ". Use --max-blocks-per-host 0",
             _ => "",
         };
         refused(format!(
@@ -307,14 +305,14 @@ pub(super) fn check_size(
 ) -> Result<(), Error> {
     if pods > MAX_PODS {
         return refused(format!(
-            "{pods} new pods are too many to simulate: the limit is {MAX_PODS}"
+            "cannot simulate {pods} new pods, because the limit is {MAX_PODS}"
         ));
     }
     let limit = config.max_blocks_per_host.max(DEFAULT_MAX_BLOCKS) as usize;
     let blocks = (pods >> host_bits.min(16)).min(nodes.saturating_mul(limit));
     if blocks > MAX_BLOCKS {
         return refused(format!(
-            "{blocks} new blocks are too many to simulate: the limit is {MAX_BLOCKS}, so choose \
+            "cannot simulate {blocks} new blocks, because the limit is {MAX_BLOCKS}. Choose \
              larger blocks or fewer pods"
         ));
     }

@@ -36,7 +36,7 @@ pub(crate) struct BlockSizePlan {
     /// The pool with all nodes and pods.
     #[serde(flatten)]
     pub pool: PoolFigures,
-    /// The first node that lacks an address.
+    /// The first node that cannot get an address.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub first_failure: Option<Shortfall>,
 }
@@ -132,12 +132,13 @@ impl Comparison<'_> {
         let verdict = match rows.iter().find(|row| row.recommended) {
             Some(best) if best.pool.borrowed == 0 => {
                 return format!(
-                    "Use block size {}: it gives every pod an address without borrowing.",
+                    "Use block size {}. Every pod then gets an address without borrowing.",
                     best.pool.block_size
                 );
             }
             Some(best) => format!(
-                "Use block size {}: it gives every pod an address, but nodes must borrow.",
+                "Use block size {}. Every pod then gets an address, but nodes must borrow \
+                 addresses from each other.",
                 best.pool.block_size
             ),
             None => "No block size gives every pod an address.".into(),
@@ -145,7 +146,7 @@ impl Comparison<'_> {
         let needed = self.plan.recommended(&self.args.block_size);
         match needed.map(|pool| pool.of(Family::of(self.cidr))) {
             Some(pool) if pool.prefix_length < self.cidr.prefix_len() => format!(
-                "{verdict} These nodes need a /{}, with block size {}.",
+                "{verdict} These nodes need a /{} pool with block size {}.",
                 pool.prefix_length, pool.block_size
             ),
             _ => verdict,

@@ -52,7 +52,7 @@ const SPECIAL_RANGES: [SpecialRange; 3] = [
 fn check_new_pool(name: &str, cidr: IpNet) -> Result<(), Error> {
     if name.contains('/') {
         return refused(format!(
-            "{name} is not a name for a pool: use --add-pool NAME={cidr}"
+            "{name} is not a valid pool name. Use --add-pool NAME={cidr}"
         ));
     }
     for SpecialRange { name: what, v4, v6 } in SPECIAL_RANGES {
@@ -75,7 +75,7 @@ pub(super) fn reserve(
     let is_outside = |net: &&IpNet| !pools.iter().any(|pool| overlap(*pool, **net));
     if let Some(net) = nets.iter().find(is_outside) {
         return refused(format!(
-            "{net} lies in no pool, so reserving it changes nothing"
+            "{net} is not in any pool, so reserving it has no effect"
         ));
     }
     capacity.reserve(nets);
@@ -148,7 +148,8 @@ impl Changed {
             let name = changed.set_block_size(name.as_deref(), *size)?;
             if !sized.insert(name.clone()) {
                 return refused(format!(
-                    "pool {name} is given two block sizes: only --cidr compares several"
+                    "two block sizes were specified for pool {name}. You can compare block sizes \
+                     only with --cidr"
                 ));
             }
         }
@@ -185,13 +186,13 @@ impl Changed {
         check_new_pool(&name, cidr)?;
         if rows.iter().any(|row| row.key == name) {
             return refused(format!(
-                "pool {name} exists: use --add-pool NAME={cidr} with another name"
+                "pool {name} already exists. Use --add-pool NAME={cidr} with another name"
             ));
         }
         let overlaps = |pool: &Pool| pool.cidr.as_ref().is_ok_and(|net| overlap(*net, cidr));
         if let Some(row) = rows.iter().find(|row| overlaps(&row.value)) {
             return refused(format!(
-                "{cidr} overlaps pool {}, which Calico does not permit",
+                "{cidr} overlaps pool {}, and Calico does not allow overlapping pools",
                 row.key
             ));
         }
@@ -225,7 +226,10 @@ impl Changed {
     fn disable(&mut self, name: &str) -> Result<(), Error> {
         let (mut row, cidr) = find_pool(self.capacity.pool_rows(), name)?;
         if self.added.contains(&cidr) {
-            return refused(format!("pool {} is both added and disabled", row.key));
+            return refused(format!(
+                "pool {} cannot be both added and disabled",
+                row.key
+            ));
         }
         row.value.disabled = true;
         self.capacity.put_pool(&row.key, row.value);
@@ -248,8 +252,8 @@ impl Changed {
                 "no enabled pool for pods can have block size {size}"
             )),
             [first, ..] => refused(format!(
-                "block size {size} can be for the pools {}: name one, as in --block-size \
-                 {first}={size}",
+                "block size {size} could apply to several pools ({}). Specify one, as in \
+                 --block-size {first}={size}",
                 names.join(", ")
             )),
         }

@@ -68,7 +68,7 @@ pub(crate) struct ClusterFigures {
     pub pods: usize,
     /// Pods that have no address.
     pub pods_without_address: usize,
-    /// Addresses on another node than that of their block.
+    /// Borrowed addresses, which are used on a node that does not own their block.
     pub borrowed: usize,
     /// Routes of all pools.
     pub routes: usize,
@@ -84,16 +84,16 @@ pub(crate) struct SimulationSummary {
     pub after: ClusterFigures,
     /// Leaked addresses that were released.
     pub reclaimed: usize,
-    /// The first node that lacks an address.
+    /// The first node that cannot get an address.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub first_failure: Option<Shortfall>,
-    /// What `check` would find about the pools after the changes.
+    /// What `check` would report about the pools after the changes.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub findings: Vec<CheckItem>,
     /// The steps that create the new pools and reservations, without the other changes.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub steps: Vec<DiagnosedStep>,
-    /// Why they must not be created.
+    /// Why the new pools and reservations must not be created.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub refusal: Option<String>,
 }
@@ -229,7 +229,10 @@ impl<'a> Population<'a> {
         old.sort_by(|(_, a), (_, b)| a.name.cmp(&b.name));
         let pods_per_node = match args.pods_per_node {
             None if args.new_nodes().is_some() && pods == 0 => {
-                return refused("no node with pods gives an average: add --pods-per-node");
+                return refused(
+                    "cannot calculate the average number of pods per node, because no node has \
+                     pods. Add --pods-per-node",
+                );
             }
             given => given.unwrap_or(pods.div_ceil(old.len().max(1))),
         };
@@ -260,8 +263,8 @@ impl<'a> Population<'a> {
         let chosen: Vec<&Host> = all.filter(is_chosen).collect();
         if args.add_pods.is_some() && chosen.is_empty() {
             return refused(match args.on_nodes {
-                Some(_) => "no node matches the selector of --on-nodes",
-                None => "there is no node for the pods: add --add-nodes",
+                Some(_) => "no node matches the --on-nodes selector",
+                None => "there are no nodes to run the new pods. Use --add-nodes",
             });
         }
         for (PodNeeds { node, needs }, count) in &self.waiting {
@@ -320,11 +323,14 @@ impl<'a> Population<'a> {
 fn load(args: &SimulateArgs) -> Result<Loaded, Error> {
     if args.tunnels.is_some() {
         return refused(
-            "--tunnels needs --cidr or --new-cluster: in a cluster, the pools decide about tunnels",
+            "--tunnels requires --cidr or --new-cluster. In an existing cluster, the pools \
+             determine which tunnels a node has",
         );
     }
     if args.namespace.is_some() && args.new_nodes().or(args.add_pods).is_none() {
-        return refused("--namespace is for new pods: add --add-pods or --add-nodes");
+        return refused(
+            "--namespace applies only to new pods. Use it with --add-pods or --add-nodes",
+        );
     }
     let mut kinds = Kinds::VERDICTS.with(EVERY_SERVICE);
     if !args.reclaim_leaks && args.block_size.is_empty() {
@@ -342,16 +348,17 @@ fn load(args: &SimulateArgs) -> Result<Loaded, Error> {
     if missing.pools || missing.blocks {
         let kind = if missing.pools { "IPPool" } else { "IPAMBlock" };
         return refused(format!(
-            "the dump lacks objects of kind {kind}, so it is unknown which addresses are free: \
-             write it with `ipamctl collect FILE`, or plan without a cluster with --new-cluster"
+            "cannot determine which addresses are free, because the dump has no {kind} objects. \
+             Create a complete dump with `ipamctl collect FILE`, or plan a new cluster with \
+             --new-cluster"
         ));
     }
     loaded.state_assigner(args.assigner.assigned_by);
     loaded.require_assigner()?;
     if let Some(other) = loaded.scope().of_cluster() {
         return refused(format!(
-            "pods get their addresses from {}, not from Calico's IPAM: plan without a cluster \
-             with --new-cluster",
+            "cannot simulate this cluster, because its pods get their addresses from {}, not \
+             from Calico IPAM. To plan a new cluster, use --new-cluster",
             other.name()
         ));
     }
@@ -366,8 +373,8 @@ fn note_unused_pools(args: &SimulateArgs, needs: &[Need]) {
     for (_, cidr) in &args.add_pool {
         if !needs.iter().any(|need| need.family == Family::of(*cidr)) {
             note(format_args!(
-                "note: the new pods take no address of {cidr}: they get the families that existing \
-                 pods have, or that their namespace chooses"
+                "note: the new pods get no addresses from {cidr}. They use only the address \
+                 families that existing pods have or that their namespace requests"
             ));
         }
     }
@@ -505,7 +512,7 @@ fn as_new_cluster(args: &SimulateArgs, pods_per_node: usize, screen: &Screen) ->
         return String::new();
     };
     let text = format!(
-        "A new cluster of {} would need {}; --new-cluster plans one.",
+        "A new cluster of {} would need {}. To plan a new cluster, use --new-cluster.",
         plan.describe(),
         pool.describe()
     );

@@ -18,14 +18,15 @@ pub(crate) struct PoolFigures {
     pub state: &'static str,
     /// Prefix length of the blocks.
     pub block_size: u8,
-    /// Percentage of the usable addresses, which are all but the reserved ones, that are not free.
+    /// Percentage of the usable addresses that are not free. Reserved addresses do not count as
+    /// usable.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fill: Option<u8>,
     /// Addresses that are neither allocated, cooling nor reserved.
     pub free: u128,
     /// Blocks that do not exist yet and are not wholly reserved.
     pub free_blocks: u128,
-    /// Addresses on another node than that of their block.
+    /// Borrowed addresses, which are used on a node that does not own their block.
     pub borrowed: usize,
     /// Routes that lead to nodes: one for each block of a node, and one for each borrowed address.
     pub routes: usize,

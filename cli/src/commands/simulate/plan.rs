@@ -36,11 +36,11 @@ pub(crate) struct PoolSizePlan {
     pub addresses_per_block: u32,
     /// Number of blocks of the fullest node.
     pub blocks_per_node: usize,
-    /// Whether that is more than a node may claim, so that no pool is large enough.
+    /// Whether a node needs more blocks than it can claim, in which case no pool is large enough.
     pub exceeds_block_limit: bool,
     /// The smallest IPv4 pool in which no node borrows.
     pub ipv4: PoolSize,
-    /// The same for IPv6.
+    /// The smallest IPv6 pool in which no node borrows.
     pub ipv6: PoolSize,
     /// How many such nodes fit into that pool without borrowing.
     pub max_nodes: u64,
@@ -80,7 +80,7 @@ impl PoolSizePlan {
     pub(super) fn describe(&self) -> String {
         let Self { ipv4, ipv6, .. } = self;
         format!(
-            "a /{} with block size {} for IPv4, and a /{} with block size {} for IPv6",
+            "a /{} pool with block size {} for IPv4, and a /{} pool with block size {} for IPv6",
             ipv4.prefix_length, ipv4.block_size, ipv6.prefix_length, ipv6.block_size
         )
     }
@@ -108,11 +108,15 @@ pub(super) fn remark(addresses_per_block: u32, is_recommended: bool) -> String {
 impl Plan {
     pub(super) fn from_args(args: &SimulateArgs) -> Result<Self, Error> {
         let Some(nodes) = args.new_nodes() else {
-            return refused("a plan needs the number of nodes: add an option such as --nodes 100");
+            return refused(
+                "planning a cluster requires the number of nodes. Add an option such as --nodes \
+                 100",
+            );
         };
         if args.block_size.iter().any(|(pool, _)| pool.is_some()) {
             return refused(
-                "without a cluster, --block-size takes no pool: use --block-size 24,26",
+                "for a planned cluster, --block-size does not accept a pool name. Specify only \
+                 sizes, as in --block-size 24,26",
             );
         }
         let usual = if args.add_pods.is_some() {
@@ -127,7 +131,10 @@ impl Plan {
             config: args.config(Config::default())?,
         };
         if plan.pods + plan.tunnels == 0 {
-            return refused("nodes without pods and tunnels need no address");
+            return refused(
+                "there is nothing to plan, because nodes without pods or tunnels need no \
+                 addresses",
+            );
         }
         Ok(plan)
     }
@@ -239,12 +246,13 @@ impl Plan {
         }
         let advice = match rows.iter().find(|row| row.recommended) {
             Some(best) => format!(
-                "Use at least {}. That has room for {}; a prefix that is one bit shorter doubles that.",
+                "Use at least {}. A pool of that size supports {}. Shortening the prefix by one \
+                 bit doubles that number.",
                 best.describe(),
                 quantity(best.max_nodes, "such node", "such nodes"),
             ),
             None => format!(
-                "No pool is large enough, because a node may claim only {}: choose larger blocks.",
+                "No pool is large enough, because a node can claim only {}. Choose larger blocks.",
                 quantity(self.block_limit(), "block", "blocks")
             ),
         };
@@ -260,7 +268,7 @@ impl Plan {
 /// Runs the command without a cluster and without a CIDR.
 pub(super) fn run(args: &SimulateArgs) -> Result<CommandResult, Error> {
     if !args.reserve.is_empty() {
-        return refused("--reserve needs a pool: add --cidr");
+        return refused("--reserve requires a pool. Add --cidr");
     }
     let plan = Plan::from_args(args)?;
     let rows = plan.pool_sizes(&args.block_size);

@@ -10,26 +10,29 @@ use crate::snapshot::ClusterClient;
 
 /// Prints the warnings, also for a dry run.
 pub(super) fn before_split(cluster: &ClusterClient, args: &ClusterArgs, pool: &str) {
-    let unknown = "warning: it is unknown what else names the pool";
+    let unknown = "warning: cannot determine what else refers to the pool";
     match objects_naming(args, pool) {
         Ok((found, unread)) => {
             let names = Vec::from_iter(found.iter().map(|object| object.name())).join(", ");
             if !found.is_empty() {
                 note(format_args!(
-                    "warning: the split deletes pool {pool}, and what names it gets no further \
-                     address until it names the new pools instead: {names}"
+                    "warning: the split deletes pool {pool}. Objects that request this pool \
+                     ({names}) get no new addresses until you change them to request the new pools"
                 ));
             }
             if !unread.is_empty() {
-                note(format_args!("{unknown}: cannot read {}", unread.join(", ")));
+                note(format_args!(
+                    "{unknown} (cannot read {})",
+                    unread.join(", ")
+                ));
             }
         }
-        Err(e) => note(format_args!("{unknown}: {}", chain(&e))),
+        Err(e) => note(format_args!("{unknown} ({})", chain(&e))),
     }
     if cluster.store.group() == ApiGroup::V3 {
         note(
-            "warning: calico-node may give up its tunnel address during the split, so run \
-             `ipamctl doctor` before you unlock",
+            "warning: calico-node can lose its tunnel address during the split. Run `ipamctl \
+             doctor` before you unlock the datastore",
         );
     }
 }

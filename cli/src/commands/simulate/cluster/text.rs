@@ -73,13 +73,13 @@ pub(super) fn text(
             "leaked address is",
             "leaked addresses are",
         );
-        out += &screen.fold(&format!("{n} reclaimed."), 0);
+        out += &screen.fold(&format!("{n} released in the simulation."), 0);
     }
     let result = match (&summary.first_failure, summary.after.nodes_without_room) {
-        (Some(first), _) => format!("First failure: {}.", first.describe()),
+        (Some(first), _) => format!("At the first failure, {}.", first.describe()),
         (None, 0) => "Every pod gets an address.".into(),
         (None, n) => format!(
-            "Every pod gets an address, but {} no room for another.",
+            "Every pod gets an address, but {} no address left for another pod.",
             quantity(n, "node has", "nodes have")
         ),
     };
