@@ -156,7 +156,7 @@ impl Explanation {
             return (VerdictKind::Unknown, block.reason().into());
         }
         let why = match self.block {
-            Some(_) => "the block has not allocated the address, or the address is in its cooldown",
+            Some(_) => "the address is unallocated in its block, or is in cooldown",
             None => "no block contains the address",
         };
         (VerdictKind::NotAllocated, why.into())
@@ -230,7 +230,7 @@ fn evidence(
             pod_line(cache, pod)
         )),
         OwnerClass::Vm(Some(vm)) => lines.extend(vm_lines(cache, vm)),
-        OwnerClass::Vm(None) => lines.push("the allocation does not name its VM".into()),
+        OwnerClass::Vm(None) => lines.push("the allocation does not identify its VM".into()),
         _ => {}
     }
     if let Some(node) = node {
@@ -290,7 +290,7 @@ pub fn pod_line(cache: &Inventory, pod: PodId) -> String {
     }
     let attempts = cache.start_attempts(pod);
     if attempts > 1 {
-        line += &format!(", has not started and holds the addresses of {attempts} sandboxes");
+        line += &format!(", has not started and has addresses allocated for {attempts} sandboxes");
     }
     line
 }
@@ -342,14 +342,14 @@ impl Verdict {
             Verdict::InUse(why) => match why {
                 InUse::HostReserved => "the Windows host releases the block",
                 InUse::ReportedByPod | InUse::ReportedByOther => {
-                    "the pod that reports the address ends or stops reporting it"
+                    "the pod that reports the address terminates or stops reporting it"
                 }
                 InUse::ReportedByNode => {
                     "the node that reports the address is deleted or stops reporting it"
                 }
                 InUse::TunnelOfLiveNode => "its node is deleted",
                 InUse::VmExists | InUse::VmiExists => "its VM and VM instance are deleted",
-                InUse::NotReportedYet => "its pod reports other addresses or ends",
+                InUse::NotReportedYet => "its pod reports other addresses or terminates",
                 InUse::ServiceExists => "its Service is deleted or reports another address",
             },
             Verdict::Leaked(leak) => match leak {
@@ -365,15 +365,16 @@ impl Verdict {
             },
             Verdict::Unknown(why) => match why {
                 Unknown::NoOwner => {
-                    "the address is released manually; do this only if it is not in use"
+                    "the address is released manually (do this only if it is not in use)"
                 }
-                Unknown::NodeUnsure => "it is known whether its node exists",
-                Unknown::VmNameless => "its attributes or its handle name its VM",
-                Unknown::VmUnsure => "the API server serves VMs, and all of them are listed",
-                Unknown::PodUnsure => "all pods are listed",
+                Unknown::NodeUnsure => "it becomes clear whether its node exists",
+                Unknown::VmNameless => "its attributes or its handle identify its VM",
+                Unknown::VmUnsure => "the API server serves the VM API, and all VMs can be listed",
+                Unknown::PodUnsure => "all pods can be listed",
                 Unknown::PodUnclear => "the status and annotations of its pod can be decoded",
                 Unknown::NetworksUnreported => {
-                    "its pod has the annotation k8s.v1.cni.cncf.io/network-status again, or ends"
+                    "its pod has the annotation k8s.v1.cni.cncf.io/network-status again, or \
+                     terminates"
                 }
             },
         }

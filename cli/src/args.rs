@@ -61,8 +61,8 @@ pub struct ClusterArgs {
     #[command(flatten)]
     pub given: Given,
 
-    /// Path of the kubeconfig file. Default: KUBECONFIG, ~/.kube/config, or the service account of
-    /// the pod.
+    /// Path to the kubeconfig file. Default: KUBECONFIG, ~/.kube/config, or the pod's service
+    /// account.
     #[arg(long, value_name = "FILE")]
     pub kubeconfig: Option<PathBuf>,
 
@@ -86,9 +86,8 @@ impl ClusterArgs {
 /// Source of the objects: files or a cluster.
 #[derive(Clone, Debug, Default, Args)]
 pub struct InputArgs {
-    /// Read the objects from files written by `ipamctl collect FILE` or `kubectl get -o yaml` instead
-    /// of from a cluster. Takes several files, folders, archives and support bundles; `-` reads
-    /// standard input.
+    /// Read a dump instead of a cluster. Accepts the output of `ipamctl collect FILE` or `kubectl
+    /// get -o yaml` as files, directories, archives or support bundles. `-` reads standard input.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["kubeconfig", "context", "api_group"])]
     pub from: Vec<PathBuf>,
 
@@ -100,17 +99,17 @@ pub struct InputArgs {
 /// Options that determine which addresses are leaked, and when the operator would release them.
 #[derive(Clone, Debug, Args)]
 pub struct GracePeriodArgs {
-    /// Leak grace period of the operator: how long an address must be observed as leaked before the
-    /// operator releases the address. 0: only leaked addresses of departed nodes are released.
+    /// How long an address must be leaked before the operator releases it, such as 90s or 1h. With
+    /// 0, the operator releases only leaked addresses on deleted nodes.
     #[arg(long, value_name = "DURATION", value_parser = duration, default_value = "15m")]
     pub leak_grace_period: TimeDelta,
 
-    /// Treat the files as complete for this kind, even if they contain no such objects, or none of
-    /// some namespaces or nodes. Kinds: Pod, Node, VirtualMachine, VirtualMachineInstance.
+    /// Assume that the dump contains every object of this kind, so that a missing object counts as
+    /// deleted. Kinds: Pod, Node, VirtualMachine, VirtualMachineInstance.
     #[arg(long, value_name = "KIND", value_delimiter = ',')]
     pub complete: Vec<CompleteKind>,
 
-    /// Time as of which the addresses are judged, in RFC 3339 format. Default: the current time.
+    /// Time to use as the current time, in RFC 3339 format. Default: now.
     #[arg(long, value_name = "TIME", value_parser = time)]
     pub now: Option<DateTime<Utc>>,
 }
@@ -166,7 +165,7 @@ impl<O: Args> CommonArgs<O> {
 /// The namespace whose addresses a command shows.
 #[derive(Clone, Debug, Default, Args)]
 pub struct NamespaceArgs {
-    /// Select only pods and virtual machines of this namespace, and their addresses.
+    /// Select only the pods and virtual machines in this namespace, and their addresses.
     #[arg(short, long, value_name = "NAME", value_parser = namespace_name)]
     pub namespace: Option<String>,
 
@@ -188,11 +187,11 @@ impl NamespaceArgs {
 /// Options of commands that write to the cluster.
 #[derive(Clone, Copy, Debug, Default, Args)]
 pub struct WriteArgs {
-    /// Show what would be written, and write nothing.
+    /// Show the changes without applying them.
     #[arg(long)]
     pub dry_run: bool,
 
-    /// Write without asking for confirmation.
+    /// Apply the changes without asking for confirmation.
     #[arg(short, long, conflicts_with = "dry_run")]
     pub yes: bool,
 }

@@ -27,18 +27,18 @@ pub(crate) fn warn_if_newer(
         if now >= loaded.clock().now() - READING {
             return;
         }
-        "the present state".into()
+        "the current state".into()
     } else {
         match last_change(loaded) {
-            Some(last) if last > now => format!("a state of {} or later", to_rfc3339(last)),
+            Some(last) if last > now => format!("the state at {} or later", to_rfc3339(last)),
             _ => return,
         }
     };
     let now = to_rfc3339(now);
     let history = Command::ipamctl("history").value(subject.as_deref().unwrap_or("ADDRESS"));
     note(format_args!(
-        "warning: this is {state}, not that of {now}: --now does not go back in time. For the \
-         owner at that time, run `{}`",
+        "warning: --now does not look up past data, so this output shows {state} instead of the \
+         state at {now}. To see the owner at that time, run `{}`",
         history.words("--at").value(&now).line(target)
     ));
 }

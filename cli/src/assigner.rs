@@ -12,8 +12,8 @@ use ipam_inspect::installed::ConfiguredValues;
 /// What the user states about the source of the addresses.
 #[derive(Clone, Copy, Debug, Default, Args)]
 pub struct AssignerArgs {
-    /// Who assigns the addresses of pods: Calico's IPAM, or another such as host-local. Default:
-    /// `datastore.assignedBy` of the operator, or else what the objects show.
+    /// The IPAM plugin that assigns pod addresses, either Calico IPAM or another plugin such as
+    /// host-local. Default: the operator's `datastore.assignedBy` setting, or else detected.
     #[arg(long, value_name = "IPAM", value_parser = assigners())]
     pub assigned_by: Option<Assigner>,
 }

@@ -30,7 +30,7 @@ const EXIT: &str = "\
 Exit status:
   0  The command succeeded and found no problem.
   1  The command failed, or its arguments are invalid.
-  2  The command found problems, or refused a part of the request.";
+  2  The command found problems, or refused part of the request.";
 
 /// Inspects and repairs the IP address management of a Calico cluster.
 #[derive(Debug, Parser)]
@@ -41,7 +41,7 @@ pub struct Cli {
     #[command(subcommand)]
     pub command: Command,
 
-    /// Accepted for compatibility with calicoctl, without effect.
+    /// Accepted for compatibility with calicoctl. Has no effect.
     #[arg(long, global = true, hide = true)]
     pub allow_version_mismatch: bool,
 }
@@ -49,51 +49,52 @@ pub struct Cli {
 /// Commands of `ipamctl`.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Say whether IPAM is healthy, and what to do next. Run this first.
+    /// Check whether IPAM is healthy, and suggest fixes. Run this first.
     Doctor(DoctorArgs),
     /// Show the utilization of pools, blocks or nodes, or the owner of an address.
     Show(ShowArgs),
     /// Find leaked addresses and inconsistent IPAM objects.
     Check(CheckArgs),
-    /// Explain the state of an address, pod, node or handle, and what would change the state.
+    /// Explain the state of an address, pod, node or handle.
     Explain(ExplainArgs),
-    /// Show who had an address at a past time, or which addresses a pod or node had.
+    /// Show the past owners of an address, or the past addresses of a pod or node.
     History(HistoryArgs),
-    /// List pods that have waited a minute for an address or report a failure, by cause.
+    /// List pods that have been waiting a minute for an IP address or report a failure, grouped by
+    /// cause.
     Stuck(StuckArgs),
-    /// Show how many more pods get an address on each node, and what limits that.
+    /// Show how many more pods can get an address on each node, and what the limit is.
     Room(RoomArgs),
     /// Show which nodes, namespaces or pools use the most addresses.
     Top(TopArgs),
-    /// Show what more nodes, more pods or other pools would do, or size a new pool.
+    /// Simulate adding nodes or pods or changing pools, or size a new pool.
     Simulate(Box<SimulateArgs>),
-    /// Show what still uses a pool, how to move it, and whether the pool can be deleted.
+    /// Show what still uses a pool, how to migrate off it, and whether it can be deleted.
     Drain(DrainArgs),
     /// Show the differences between two dumps, or between a dump and the cluster.
     Diff(DiffArgs),
     /// Release leaked addresses, or the empty blocks of deleted nodes.
     Release(ReleaseArgs),
-    /// Allocate addresses again that pods and tunnels use, but that IPAM calls free.
+    /// Restore the missing allocations of addresses that pods and tunnels are using.
     Adopt(AdoptArgs),
-    /// Repair handles and affinities that contradict the blocks.
+    /// Repair handles and block affinities that do not match the blocks.
     Repair(RepairArgs),
     /// Change the IPAM configuration.
     Configure(ConfigureArgs),
     /// Split a pool into smaller pools.
     Split(SplitArgs),
-    /// Lock the datastore: Calico assigns and releases no addresses of pods until it is unlocked.
+    /// Lock the datastore so that Calico stops assigning and releasing pod addresses.
     Lock(LockArgs),
-    /// Unlock the datastore, and show who had locked it and why.
+    /// Unlock the datastore, and show who locked it and why.
     Unlock(UnlockArgs),
     /// Show the state of the operator in this cluster.
     Status(StatusArgs),
-    /// Write the IPAM objects of the cluster to a file that `--from` reads.
+    /// Write the cluster's IPAM objects to a dump file for use with `--from`.
     Collect(CollectArgs),
-    /// Show the versions of this program, the operator, Calico and the API server.
+    /// Show the versions of ipamctl, the operator, Calico and the API server.
     Version(VersionArgs),
     /// Print a completion script for a shell.
     Completion(CompletionArgs),
-    /// Write manual pages.
+    /// Write a man page for each command.
     #[command(hide = true)]
     Man(ManArgs),
 }

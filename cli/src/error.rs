@@ -8,10 +8,11 @@ pub enum Error {
     Dump(#[from] ipam_dump::DumpError),
     /// The input files contain no IPAM objects.
     #[error(
-        "the files contain no IPAM objects of Calico: write them with `ipamctl collect FILE`, or \
-         include the output of `kubectl get -o yaml` for ippools, ipamblocks, ipamhandles, blockaffinities, \
-         ipreservations, clusterinformations and ipamconfigs (ipamconfigurations in v3), \
-         each with the suffix .crd.projectcalico.org (.projectcalico.org after a migration to v3)"
+        "the files contain no Calico IPAM objects. Create a dump with `ipamctl collect FILE`, or \
+         include the output of `kubectl get -o yaml` for ippools, ipamblocks, ipamhandles, \
+         blockaffinities, ipreservations, clusterinformations and ipamconfigs, each with the \
+         suffix .crd.projectcalico.org. With native v3 CRDs, use the suffix .projectcalico.org, \
+         and ipamconfigurations instead of ipamconfigs"
     )]
     NoIpam,
     /// The cluster has neither Calico's API nor its pods.
@@ -21,15 +22,15 @@ pub enum Error {
     NoCalico,
     /// Calico runs, and its objects are not in the Kubernetes API.
     #[error(
-        "Calico runs in this cluster without its CRDs, so it probably keeps its data in etcd, \
-         which only calicoctl can read: use `calicoctl ipam check`"
+        "Calico runs in this cluster without its CRDs, so it probably uses the etcd datastore, \
+         which ipamctl cannot read. Use `calicoctl ipam check` instead"
     )]
     OtherDatastore,
     /// There is no kubeconfig.
-    #[error("no kubeconfig found: name one with --kubeconfig")]
+    #[error("no kubeconfig found. Specify one with --kubeconfig")]
     NoKubeconfig,
     /// There is no kubeconfig, and no file is named.
-    #[error("no kubeconfig found: name one with --kubeconfig, or read a file with --from")]
+    #[error("no kubeconfig found. Specify one with --kubeconfig, or read a file with --from")]
     NoInput,
     /// The API server at this address does not respond as expected.
     #[error("API server {}: {}", .0, ipam_client::connection::reason(.1))]
@@ -50,14 +51,16 @@ pub enum Error {
     #[error("failed to start the async runtime")]
     Runtime(#[source] std::io::Error),
     /// The argument is not an IP address.
-    #[error("invalid IP address specified: {0}; give one address, such as 10.0.0.1 or fd00::1")]
+    #[error(
+        "invalid IP address specified: {0}. Specify a single address, such as 10.0.0.1 or fd00::1"
+    )]
     Address(String),
     /// There is no object of this name.
     #[error("{0} was not found")]
     NotFound(String),
     /// No pod of the operator has these labels. The second text is the command `doctor`.
     #[error(
-        "a pod with the labels {0} was not found; `{1}` checks the cluster without an operator"
+        "no pod with the labels {0} was found. To check a cluster that has no operator, run `{1}`"
     )]
     NoOperator(String, String),
     /// A request is invalid, or a condition for it does not hold. Nothing was written.
@@ -67,10 +70,13 @@ pub enum Error {
     #[error(transparent)]
     Pool(#[from] ipam_diagnosis::placement::UnfitPool),
     /// Standard input is not a terminal, so a question cannot be answered.
-    #[error("standard input is not a terminal: confirm the command with --yes")]
+    #[error(
+        "cannot ask for confirmation because standard input is not a terminal. Add --yes to \
+         confirm"
+    )]
     Unconfirmed,
     /// A report cannot be decoded.
-    #[error("{0} is not a report of `ipamctl check` or `calicoctl ipam check`")]
+    #[error("{0} is not a report from `ipamctl check` or `calicoctl ipam check`")]
     Report(String, #[source] serde_json::Error),
     /// A file cannot be read or written.
     #[error("{0}")]

@@ -52,8 +52,8 @@ pub const GROUPS: &[Group] = &[
     Group {
         task: "repair",
         examples: &[
-            "release --all-leaked",
-            "release --all-leaked --node worker-1 --dry-run",
+            "release --all-leaked --dry-run",
+            "release --all-leaked --node worker-1",
             "release --empty-blocks --dry-run",
             "release 10.48.0.43 10.48.0.44",
             "adopt --dry-run",
@@ -98,11 +98,12 @@ pub const GROUPS: &[Group] = &[
 const PROBLEMS: &[(&str, &str)] = &[
     (
         "doctor",
-        "something needs a person, or could not be checked",
+        "a problem needs manual action, or a check could not be completed",
     ),
     (
         "stuck",
-        "IPAM refuses a listed pod, or the failed sandboxes of a listed pod keep addresses",
+        "IPAM cannot assign an address to a listed pod, or the pod's failed sandboxes still have \
+         addresses allocated",
     ),
     (
         "check",
@@ -110,24 +111,24 @@ const PROBLEMS: &[(&str, &str)] = &[
     ),
     (
         "status",
-        "no replica leads, a replica cannot be read, or a condition is not normal",
+        "there is no leader, a replica cannot be read, or a condition is abnormal",
     ),
     (
         "history",
-        "the logs have a gap that leaves the answer unknown or incomplete",
+        "a gap in the logs makes the answer unknown or incomplete",
     ),
     (
         "release",
-        "a write failed, or an address that you named was refused or is not allocated. With \
-         --all-leaked or --empty-blocks, it is 2 for a failed write, a mass departure, an invalid \
-         IPAM configuration, an object that cannot be read, or an empty block of which a pod uses \
-         an address",
+        "a write failed, or an address that you specified was refused or is not allocated. With \
+         --all-leaked or --empty-blocks, the status is 2 if a write failed, most nodes are \
+         missing, the IPAM configuration is invalid, an object cannot be read, or a pod uses an \
+         address in an empty block",
     ),
     ("adopt", "an address was refused, or a write failed"),
     ("repair", "a repair failed"),
     (
         "room",
-        "a node, or a namespace that names its pools, has no room",
+        "a node, or a namespace that specifies its own pools, has no address left for a new pod",
     ),
 ];
 

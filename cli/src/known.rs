@@ -44,10 +44,9 @@ impl<'a> Known<'a> {
             config: loaded.known_config(),
             scope: loaded.scope(),
             lock: lock(loaded),
-            operator: loaded
-                .operator
-                .clone()
-                .unwrap_or_else(|| OperatorPresence::Unknown("it was not looked for".into())),
+            operator: loaded.operator.clone().unwrap_or_else(|| {
+                OperatorPresence::Unknown("this command does not look for the operator".into())
+            }),
             capacity: None,
             reviewed: loaded.reviewed.get(),
             events: None,
@@ -102,7 +101,7 @@ impl Loaded {
     pub(crate) fn safe_steps(&self, steps: &[Step]) -> Vec<Step> {
         let mut commands = steps.iter().flat_map(|step| &step.command);
         if self.is_narrow() && commands.any(Command::needs_cluster) {
-            let text = "get the steps from a command that reads all pods";
+            let text = "to get the suggested steps, run a check that reads all pods";
             return vec![Step::ask_doctor(text)];
         }
         steps.to_vec()

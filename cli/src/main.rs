@@ -27,13 +27,13 @@ fn parsed() -> Result<Cli, clap::Error> {
 fn replacement(e: &clap::Error) -> Option<&'static str> {
     let context = |kind| e.get(kind).map(ToString::to_string);
     if context(ContextKind::InvalidSubcommand).is_some_and(|word| word == "ipam") {
-        return Some("leave out the word ipam, as in `ipamctl show`");
+        return Some("omit the word ipam, as in `ipamctl show`");
     }
     let has = |wanted: &str| std::env::args_os().any(|word| word == wanted);
     let option = context(ContextKind::InvalidArg)?;
     match (e.kind(), option.split([' ', '=']).next()?) {
         (ErrorKind::UnknownArgument, "--config" | "-c") => Some(
-            "in place of calicoctl's --config, name the cluster with --kubeconfig and --context",
+            "instead of calicoctl's --config, select the cluster with --kubeconfig and --context",
         ),
         (ErrorKind::MissingRequiredArgument, "<ADDRESS>...") => {
             Some("to release all leaked addresses, run `ipamctl release --all-leaked`")
@@ -41,7 +41,10 @@ fn replacement(e: &clap::Error) -> Option<&'static str> {
         (ErrorKind::InvalidValue, "--output")
             if context(ContextKind::InvalidValue)?.contains(['.', '/']) =>
         {
-            Some("-o selects a format; `ipamctl check --report FILE` writes calicoctl's report")
+            Some(
+                "-o selects an output format. To write a calicoctl report, run `ipamctl check \
+                 --report FILE`",
+            )
         }
         (ErrorKind::UnknownArgument, word) if duration(word).is_ok() && has("--watch") => {
             Some("an interval needs an equals sign, as in --watch=5s")
@@ -51,7 +54,7 @@ fn replacement(e: &clap::Error) -> Option<&'static str> {
         }
         (ErrorKind::UnknownArgument, word) if word.starts_with('-') => None,
         (ErrorKind::UnknownArgument, word) if Path::new(word).exists() => {
-            Some("to read a dump, write --from before its name")
+            Some("to read a dump, put --from before the file name")
         }
         (ErrorKind::UnknownArgument, _) if has("explain") => {
             Some("join the kind and the name with a slash, as in `ipamctl explain pod/NAME`")

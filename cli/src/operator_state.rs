@@ -59,9 +59,10 @@ pub(crate) fn read(loaded: &Loaded) -> OperatorPresence {
         }
         match timeout(SEARCH_LIMIT, find_operators(cluster)).await {
             Ok(found) => reader.operator(&found).await,
-            Err(_) => {
-                OperatorPresence::Unknown(format!("the search has had {}", silence(SEARCH_LIMIT)))
-            }
+            Err(_) => OperatorPresence::Unknown(format!(
+                "the search for the operator got {}",
+                silence(SEARCH_LIMIT)
+            )),
         }
     })
 }
@@ -71,10 +72,10 @@ fn of_dump(
     calico: Option<ControllerSettings>,
 ) -> OperatorPresence {
     match given.map(|values| values.state(calico)) {
-        None => OperatorPresence::Unknown("a dump does not show it".into()),
+        None => OperatorPresence::Unknown("dumps do not include the operator".into()),
         Some(Err(why)) => OperatorPresence::Unknown(why.to_string()),
         Some(Ok(state)) => OperatorPresence::Present(OperatorState {
-            health: Health::Unverified("a dump does not show whether it runs".into()),
+            health: Health::Unverified("a dump does not show whether it is running".into()),
             ..state
         }),
     }
@@ -111,9 +112,9 @@ impl Reader<'_> {
         }
         match &found.failed_search {
             Some(why) => OperatorPresence::Unknown(why.clone()),
-            None if found.configs.may_be_stopped => {
-                OperatorPresence::Unknown("it has no pod, and Deployments may not be listed".into())
-            }
+            None if found.configs.may_be_stopped => OperatorPresence::Unknown(
+                "no operator pod was found, and you are not allowed to list Deployments".into(),
+            ),
             None => OperatorPresence::Absent,
         }
     }
@@ -124,7 +125,7 @@ impl Reader<'_> {
             (Some(_), Some(given)) => given,
             (Some(why), None) => {
                 return OperatorPresence::Unknown(format!(
-                    "its configuration cannot be read: {why}"
+                    "the operator's configuration cannot be read ({why})"
                 ));
             }
         };
@@ -185,13 +186,13 @@ impl Reader<'_> {
         leader: Option<&InstalledPod>,
         port: u16,
     ) -> Result<Reported, String> {
-        let leader = leader.ok_or("the pod of its leader is not known")?;
+        let leader = leader.ok_or("the leader's pod is unknown")?;
         let status = ask(self.cluster, namespace, &leader.name, port, "/status").await?;
         let status = Reported::decode(&status)?;
         if status.leader {
             Ok(status)
         } else {
-            Err("its leader has just changed".into())
+            Err("the leader has just changed".into())
         }
     }
 
@@ -208,14 +209,15 @@ impl Reader<'_> {
                 return None;
             }
             return Some(OperatorPresence::Unknown(format!(
-                "it holds the Lease {}, but has no pod; name its configuration with --config",
+                "an operator holds the Lease {} but has no pod. Specify its configuration with \
+                 --config",
                 lease.name
             )));
         };
         Some(match given.state(self.calico) {
             Ok(mut state) => {
                 add_history(&mut state, &lease, self.now);
-                state.conditions_unread = Some("it runs outside of the cluster".into());
+                state.conditions_unread = Some("it runs outside the cluster".into());
                 OperatorPresence::Present(state)
             }
             Err(why) => OperatorPresence::Unknown(why.to_string()),
@@ -304,7 +306,9 @@ fn health(installation: &Installation, election: &Election, now: Time) -> Health
         for pod in &running {
             if let Some(although) = sign_of_a_stop(installation, Some(pod)) {
                 let name = &pod.name;
-                return Health::Unverified(format!("{name} may still run, although {although}"));
+                return Health::Unverified(format!(
+                    "{name} may still be running, although {although}"
+                ));
             }
         }
     }
@@ -312,14 +316,14 @@ fn health(installation: &Installation, election: &Election, now: Time) -> Health
         return stopped(SCALED_DOWN);
     }
     if running.is_empty() {
-        return stopped("none of its pods runs");
+        return stopped("none of its pods is running");
     }
     if running.iter().all(|pod| pod.is_unready) {
         return stopped("none of its pods is ready");
     }
     match election {
         Election::Off => Health::Working,
-        Election::Unread(why) => Health::Unverified(format!("its Lease cannot be read: {why}")),
+        Election::Unread(why) => Health::Unverified(format!("its Lease cannot be read ({why})")),
         Election::Read(_) if lease.is_none() => stopped("no replica is the leader"),
         // A Lease that was just given up is about to be taken by a pod that is ready.
         Election::Read(_) => Health::Working,

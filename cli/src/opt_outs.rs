@@ -18,8 +18,8 @@ use crate::snapshot::{ClusterClient, Loaded};
 /// Further sources of opt-outs.
 #[derive(Clone, Debug, Default, Args)]
 pub struct OptOutArgs {
-    /// Configuration file of the operator whose opt-outs apply. On a cluster, the opt-outs of an
-    /// installed operator apply as well.
+    /// Operator configuration file to read opt-outs from. The opt-outs of an operator installed in
+    /// the cluster also apply.
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
 }
@@ -124,13 +124,13 @@ impl OptOutArgs {
             match text.clone().and_then(|text| OptOutSettings::parse(&text)) {
                 Ok(settings) => {
                     let mistakes = settings.mistakes.iter();
-                    gaps.extend(mistakes.map(|why| format!("are invalid: {place}: {why}")));
+                    gaps.extend(mistakes.map(|why| format!("are invalid in {place} ({why})")));
                     files.push(settings);
                 }
-                Err(why) => gaps.push(format!("cannot be read: {place}: {why}")),
+                Err(why) => gaps.push(format!("cannot be read from {place} ({why})")),
             }
         }
-        let with_subject = |gap| format!("the opt-outs of the installed operator {gap}");
+        let with_subject = |gap| format!("the installed operator's opt-outs {gap}");
         Ok(Configured {
             files,
             gaps: gaps.into_iter().map(with_subject).collect(),
@@ -146,8 +146,8 @@ fn read_file(path: &Path) -> Result<OptOutSettings, Error> {
     let is_for_calicoctl = config_file::parse(&text)
         .is_ok_and(|file| file.get("kind").is_some_and(|k| k == "CalicoAPIConfig"));
     if is_for_calicoctl {
-        let why = "this is a configuration of calicoctl, but --config names that of the \
-                   operator: name the cluster with --kubeconfig and --context";
+        let why = "this is a calicoctl configuration file, but --config expects the operator's \
+                   configuration. Select the cluster with --kubeconfig and --context";
         return Err(refused(why.into()));
     }
     let settings = OptOutSettings::parse(&text).map_err(refused)?;
@@ -178,8 +178,9 @@ fn recall_pools(loaded: &mut Loaded, configured: &Configured, problems: &mut Opt
     let names = Vec::from_iter(deleted.iter().copied()).join(", ");
     let (Some(cluster), Some(installed)) = (&loaded.cluster, &configured.installed) else {
         problems.notes.push(format!(
-            "files lack the CIDRs that the operator remembers for excluded pools that were \
-             deleted ({names}): if another pool has taken their addresses, add it to optOut.pools"
+            "the operator remembers the CIDRs of deleted pools that have an opt-out ({names}), but \
+             a dump does not include those CIDRs. If another pool now contains their addresses, \
+             add that pool to optOut.pools"
         ));
         return;
     };
@@ -187,8 +188,8 @@ fn recall_pools(loaded: &mut Loaded, configured: &Configured, problems: &mut Opt
         Ok(remembered) => remembered,
         Err(e) => {
             problems.gaps.push(format!(
-                "the Leases cannot be listed, in which the operator remembers the CIDRs of \
-                 excluded pools that were deleted ({names}): {e}"
+                "cannot list Leases ({e}), where the operator stores the CIDRs of deleted pools \
+                 that have an opt-out ({names})"
             ));
             return;
         }
@@ -200,8 +201,8 @@ fn recall_pools(loaded: &mut Loaded, configured: &Configured, problems: &mut Opt
         match Vec::from_iter(cidrs).as_slice() {
             [cidr] => loaded.opt_outs.recall_pool(name, *cidr),
             several => problems.gaps.push(format!(
-                "Leases remember different CIDRs for the excluded pool {name}, {several:?}: \
-                 delete the Lease of an operator that no longer exists"
+                "several Leases store different CIDRs for the opted-out pool {name} ({several:?}). \
+                 Delete the Lease of any operator that no longer exists"
             )),
         }
     }
@@ -222,8 +223,8 @@ impl OptOutProblems {
     pub(crate) fn note_for_report(&self) {
         if self.may_miss_operator {
             note(
-                "note: if an operator has configured opt-outs, name its configuration with --config, \
-                 or the report lists their leaks as unused",
+                "note: if the operator's configuration has opt-outs, specify it with --config. \
+                 Otherwise, the report lists the leaks that they protect as unused",
             );
         }
     }
@@ -236,8 +237,9 @@ impl OptOutProblems {
         self.require_complete(force)?;
         if self.may_be_stopped {
             note(
-                "note: without the permission to list Deployments, an operator that has no pods is \
-                 not found; if there is one, name its configuration with --config",
+                "note: you are not allowed to list Deployments, so ipamctl cannot find an operator \
+                 that has no pods. If such an operator exists, specify its configuration with \
+                 --config",
             );
         }
         self.warn();
@@ -253,7 +255,8 @@ impl OptOutProblems {
             return Ok(());
         }
         Err(Error::Refused(format!(
-            "{} (--force continues with the opt-outs that are known, including those of --config)",
+            "{} (add --force to continue with only the known opt-outs, including those from \
+             --config)",
             self.gaps.join("; ")
         )))
     }

@@ -21,14 +21,14 @@ pub const API_VERSION: &str = "ipamctl/v1";
 /// Output format.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum OutputFormat {
-    /// Text that fits the terminal: the least important columns are left out if necessary.
+    /// Text that fits the terminal. Less important columns are omitted if necessary.
     #[default]
     Table,
-    /// Text with all columns, whatever the width of the terminal.
+    /// Text with all columns, regardless of the terminal width.
     Wide,
     /// JSON, described by docs/ipamctl.schema.json.
     Json,
-    /// The same as JSON, as YAML.
+    /// YAML with the same fields as JSON.
     Yaml,
     /// One name per line, such as ip/10.0.0.1, which other commands accept as arguments.
     Name,

@@ -23,8 +23,8 @@ pub(crate) fn read_templates(loaded: &Loaded, skip_templates: bool) -> Templates
     let unread = match &loaded.cluster {
         None if loaded.dump.is_complete(POD_TEMPLATE) => None,
         None => Some(
-            "the dump may lack templates of workloads that name the pool: `ipamctl collect FILE` \
-             includes them once a pool is disabled"
+            "the dump may be missing workload templates that refer to the pool (`ipamctl collect \
+             FILE` includes them once a pool is disabled)"
                 .into(),
         ),
         Some(_) if skip_templates => Some(String::new()),
@@ -33,16 +33,13 @@ pub(crate) fn read_templates(loaded: &Loaded, skip_templates: bool) -> Templates
                 known = listed;
                 None
             }
-            Err(e) => Some(format!(
-                "the templates of workloads cannot be read: {}",
-                chain(&e)
-            )),
+            Err(e) => Some(format!("workload templates cannot be read ({})", chain(&e))),
         },
     };
     let are_all = unread.is_none();
     let doubt = match unread {
         Some(why) if !skip_templates => Some(format!(
-            "{why}; --skip-templates states that no template names the pool"
+            "{why}. If you are sure that no template refers to the pool, add --skip-templates"
         )),
         _ => None,
     };

@@ -64,7 +64,7 @@ impl StepPrinter {
     pub(crate) fn text(&self, steps: &[Step], target: &Target, screen: &Screen) -> String {
         let mut remedies = self.remedies.borrow_mut();
         if !steps.is_empty() && remedies.iter().any(|earlier| earlier == steps) {
-            return screen.fold("The steps above end this, too.", 3);
+            return screen.fold("The steps above also fix this problem.", 3);
         }
         remedies.push(steps.to_vec());
         let mut printed = self.printed.borrow_mut();

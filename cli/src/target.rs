@@ -142,7 +142,8 @@ impl<'a> TargetName<'a> {
         let is_pool = loaded.pools().iter().any(|row| row.key == self.name);
         if is_pool || text.parse::<IpNet>().is_ok() {
             return Error::Refused(format!(
-                "{text} is a range of addresses: run `ipamctl show --blocks`, or name one address"
+                "{text} is an address range. Specify a single address, or run `ipamctl show \
+                 --blocks`"
             ));
         }
         Error::NotFound(format!("a pod, node or handle named {text}"))
@@ -218,7 +219,8 @@ fn only_pod(cache: &Inventory, name: &str) -> Result<Option<PodId>, Error> {
     if found.len() > 1 {
         let all = found.into_iter().collect::<Vec<_>>().join(", ");
         return Err(Error::Refused(format!(
-            "there are pods of this name in several namespaces: {all}; add the namespace with -n"
+            "pods with this name exist in several namespaces ({all}). Specify the namespace with \
+             -n"
         )));
     }
     let name = found.first().and_then(|name| name.split_once('/'));

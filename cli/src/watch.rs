@@ -15,8 +15,8 @@ use crate::output::{CommandResult, print};
 /// Option to repeat a command.
 #[derive(Clone, Copy, Debug, Default, Args)]
 pub struct WatchArgs {
-    /// Repeat the command at this interval until it is interrupted, and print each result that
-    /// differs from the one before. Each time, the objects are read again.
+    /// Repeat the command at this interval (10s if omitted), and print the result whenever it
+    /// changes. Each run reads the objects again.
     #[arg(long, value_name = "INTERVAL", num_args = 0..=1, require_equals = true,
         default_missing_value = "10s", value_parser = parse_interval)]
     pub watch: Option<Duration>,

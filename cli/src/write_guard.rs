@@ -15,8 +15,8 @@ use crate::snapshot::ClusterClient;
 
 /// Why v1 must stay locked, and what to do instead.
 const LEFT_BEHIND: &str = "Calico's migration to projectcalico.org/v3 leaves \
-    crd.projectcalico.org/v1 locked on purpose, because nodes could otherwise assign an address \
-    twice: use --api-group projectcalico.org/v3";
+                           crd.projectcalico.org/v1 locked on purpose, because nodes could \
+                           otherwise assign an address twice. Use --api-group projectcalico.org/v3";
 
 const V3_UNAVAILABLE: &str = "projectcalico.org/v3 is unavailable, so it is unknown whether \
     Calico's migration has locked crd.projectcalico.org/v1 on purpose";
@@ -133,8 +133,8 @@ impl ClusterClient {
             }
             Permission::NeedsFlag(Doubt::BothLocked) => self.both_locked_refusal(args),
             Permission::NeedsFlag(Doubt::V3Unavailable) => format!(
-                "{V3_UNAVAILABLE}: try again later, or check `kubectl get datastoremigrations`, \
-                 and if Calico was never migrated, add --api-group {group}"
+                "{V3_UNAVAILABLE}. Try again later, or run `kubectl get datastoremigrations`. If \
+                 Calico was never migrated, add --api-group {group}"
             ),
             Permission::LeftBehind => LEFT_BEHIND.into(),
         };
@@ -183,8 +183,8 @@ impl ClusterClient {
             Doubt::V3Unavailable => self.note_once(format!("warning: {V3_UNAVAILABLE}")),
             Doubt::BothLocked if self.has_our_lock(group) => {}
             Doubt::BothLocked => self.note_once(format!(
-                "warning: both API groups are locked, and the lock of {group} is not from \
-                 ipamctl: Calico's migration may be running"
+                "warning: both API groups are locked, and ipamctl did not lock {group}. Calico's \
+                 migration may be running"
             )),
         }
     }
@@ -194,11 +194,11 @@ impl ClusterClient {
         let v1 = ApiGroup::V1;
         let v3 = ApiGroup::V3;
         let advice = if self.has_our_lock(v1) {
-            format!(", and ipamctl has locked {v1}: to use that group, add --api-group {v1}")
+            format!(", and ipamctl has locked {v1}. To use that group, add --api-group {v1}")
         } else {
             format!(
-                ", so Calico's migration to {v3} may be running: check `kubectl get \
-             datastoremigrations`, and if it is complete, add --api-group {v3}"
+                ", so Calico's migration to {v3} may be running. Run `kubectl get \
+                 datastoremigrations`. If the migration is complete, add --api-group {v3}"
             )
         };
         let variable = match args.api_group {
@@ -224,7 +224,7 @@ impl ClusterClient {
             _ => return Ok(()),
         };
         Err(Error::Refused(format!(
-            "both API groups store IPAM objects{state}: name the one that Calico uses with \
+            "both API groups store IPAM objects{state}. Specify the group that Calico uses with \
              --api-group"
         )))
     }

@@ -25,7 +25,7 @@ const SHOWN: &str = "\
     pod ns/web: exists, on node a, reports 10.0.0.0, fd00::1
     node a: exists
     reported by pod ns/web
-    would change: the pod that reports the address ends or stops reporting it
+    would change: the pod that reports the address terminates or stops reporting it
 10.0.0.1 of ns/gone: leaked, pod-gone
     pod ns/gone: does not exist
     node departed: does not exist
@@ -40,7 +40,7 @@ const SHOWN: &str = "\
     pod ns/ending: exists, finished from 1970-01-01T00:00:00Z, reports no address
     node a: exists
     not reported by any running pod or node
-    would change: its pod reports other addresses or ends
+    would change: its pod reports other addresses or terminates
 10.0.0.4 of ns/odd: unknown, pod-undecodable
     pod ns/odd: exists, cannot be decoded completely, uses the host network, reports no address
     node a: exists
@@ -50,7 +50,7 @@ const SHOWN: &str = "\
     pod ns/unreadable: unknown
     node unreadable: unknown
     not reported by any running pod or node
-    would change: all pods are listed
+    would change: all pods can be listed
 10.0.0.6 of vm:ns/alone: in-use, vmi-exists
     VM ns/alone: does not exist
     VM instance ns/alone: exists
@@ -64,10 +64,10 @@ const SHOWN: &str = "\
     not reported by any running pod or node
     would change: a pod or node reports the address, or its owner exists again
 10.0.0.8 of unowned: unknown, vm-without-name
-    the allocation does not name its VM
+    the allocation does not identify its VM
     node a: exists
     not reported by any running pod or node
-    would change: its attributes or its handle name its VM
+    would change: its attributes or its handle identify its VM
 10.0.0.9 of ipipTunnelAddress: in-use, tunnel-of-live-node
     node a: exists
     reported by node a

@@ -71,7 +71,7 @@ fn each_chosen(
     (limits, now): (&GracePeriods, Time),
     mut each: impl FnMut(&Row<BlockKind>, u32, CheckedAllocation),
 ) -> Result<(), Error> {
-    let progress = Progress::new("allocations judged");
+    let progress = Progress::new("allocations checked");
     let mut verdicts = Verdicts::new(loaded, limits, now);
     let scan = &mut |row: Row<BlockKind>| {
         let is_chosen = |ordinal| {

@@ -20,7 +20,7 @@ use crate::snapshot::Loaded;
 #[derive(Clone, Debug, Default, Args)]
 #[command(next_help_heading = "Filters")]
 pub struct FilterArgs {
-    /// Select only what concerns this node: its allocations and its blocks.
+    /// Select only this node's allocations and blocks.
     #[arg(long, value_name = "NAME", value_parser = node_name)]
     pub node: Option<String>,
 
@@ -28,16 +28,16 @@ pub struct FilterArgs {
     #[command(flatten)]
     pub scope: NamespaceArgs,
 
-    /// Select only what concerns this pool.
+    /// Select only results for this pool.
     #[arg(long, value_name = "NAME", value_parser = pool_name)]
     pub pool: Option<String>,
 
-    /// Select only problems of this kind: a verdict such as `leaked`, a rule such as `pod-gone`, or a
-    /// finding such as `handle-count`. Repeat the option for several kinds.
+    /// Select only problems with this status (such as `leaked`), rule (such as `pod-gone`) or
+    /// finding (such as `handle-count`). Can be repeated.
     #[arg(long, value_name = "KIND", value_parser = parse_kind, value_delimiter = ',')]
     pub kind: Vec<String>,
 
-    /// Show only a part of the result.
+    /// Show only this part of the result.
     #[arg(long, value_enum, value_name = "PART")]
     pub only: Option<Part>,
 }
@@ -49,14 +49,14 @@ pub enum Part {
     Leaked,
     /// Inconsistencies between IPAM objects.
     Findings,
-    /// Leaked addresses of nodes that no longer exist.
+    /// Leaked addresses on deleted nodes.
     Departed,
 }
 
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "there is no verdict, rule or finding of this name, such as leaked, pod-gone or handle-count; \
-     docs/reference/rules.md lists the rules"
+    "expected a status, rule or finding, such as leaked, pod-gone or handle-count \
+     (docs/reference/rules.md lists the rules)"
 )]
 struct UnknownKind;
 

@@ -183,7 +183,7 @@ pub(crate) fn version(details: &ClusterDetails) -> String {
 /// a report lists without another check, so such a report must list nothing.
 fn doubt(loaded: &Loaded) -> Option<String> {
     if loaded.configured_partly {
-        return Some("the opt-outs of the installed operator are not all known".into());
+        return Some("some of the installed operator's opt-outs are unknown".into());
     }
     if loaded.has_invalid_config() {
         return Some("the IPAM configuration is invalid".into());
@@ -192,8 +192,12 @@ fn doubt(loaded: &Loaded) -> Option<String> {
         return Some("missing pods could not be read by name".into());
     }
     let gaps = loaded.dump.gaps();
-    (loaded.cluster.is_none() && !gaps.is_empty())
-        .then(|| format!("the dump may lack objects of kind {}", gaps.join(", ")))
+    (loaded.cluster.is_none() && !gaps.is_empty()).then(|| {
+        format!(
+            "the dump may be missing objects of kind {}",
+            gaps.join(", ")
+        )
+    })
 }
 
 fn reported(
@@ -303,15 +307,16 @@ pub(crate) fn write(
     })?;
     if let Some(why) = doubt(loaded) {
         let remedy = match loaded.cluster {
-            _ if loaded.has_invalid_config() => "correct the cause in the note above",
+            _ if loaded.has_invalid_config() => "fix the problem described in the note above",
             _ if loaded.pod_access.is_doubtful() => {
-                "read the cluster as a user who may get all pods"
+                "read the cluster as a user with permission to get all pods"
             }
-            Some(_) => "correct the cause in the warning above",
+            Some(_) => "fix the problem described in the warning above",
             None => "write the dump with `ipamctl collect FILE`, or follow the notes above",
         };
         note(format_args!(
-            "warning: the report lists every address as in use, because {why}: {remedy}"
+            "warning: the report lists every address as in use, because {why}. To get a usable \
+             report, {remedy}"
         ));
     }
     Ok(())
@@ -346,8 +351,8 @@ pub(crate) fn warn_of_absent_nodes(loaded: &Loaded) {
     });
     if let count @ 1.. = absent.count() {
         note(format_args!(
-            "warning: the report assumes the deletion of {} that the dump lacks: if the dump was \
-             limited to some nodes, do not use the report; otherwise, add --complete Node",
+            "warning: the report treats {} missing from the dump as deleted. If the dump covers \
+             only some nodes, do not use the report. Otherwise, add --complete Node",
             quantity(count, "node", "nodes")
         ));
     }

@@ -32,12 +32,11 @@ pub(crate) use self::result::{AdoptionResult, AdoptionStatus, AdoptionSummary};
 #[derive(Debug, Args)]
 #[command(mut_arg("only", |a| a.hide(true)))]
 #[command(after_long_help = "\
-After a restore of etcd, the deletion of a block or a wrong release, pods and tunnels use addresses \
-     that IPAM may assign again. The command allocates each such address to its user. It never \
-     takes an address from another owner, and says which pods to restart instead. It asks for \
-     confirmation, and reads all pods again before it writes. A lost block is restored with all of \
-     its addresses, whatever the filters. The command needs no lock, and can be run again at any \
-     time.")]
+After an etcd restore, a block deletion or an incorrect release, pods and tunnels can be using \
+addresses that Calico IPAM considers unallocated. The command asks for confirmation, reads all \
+pods again, and allocates each address to the pod or tunnel that uses it. It never takes an \
+address from another owner, and lists the pods to restart instead. A lost block is restored with \
+all its addresses, regardless of filters. The command requires no lock and is safe to repeat.")]
 pub struct AdoptArgs {
     /// Confirmation.
     #[command(flatten)]
@@ -74,7 +73,7 @@ fn read(args: &AdoptArgs) -> Result<Loaded, Error> {
     } else if args.write.dry_run {
         Source::input(&args.source, &[])
     } else {
-        let why = "files cannot be changed: add --dry-run, or leave out --from";
+        let why = "a dump cannot be modified. Add --dry-run, or remove --from";
         return Err(Error::Refused(why.into()));
     };
     let read = Read {
@@ -99,7 +98,7 @@ pub(crate) fn run(args: &AdoptArgs) -> Result<CommandResult, Error> {
     loaded.require_assigner()?;
     loaded.note_scope();
     if loaded.pools().is_empty() {
-        note("note: there is no IP pool, and only the addresses of a pool can be adopted");
+        note("note: there is no IP pool, and only addresses in a pool can be adopted");
     }
     let survey = loaded.survey_users();
     let is_selected = |case: &Case| args.filter.selects_case(&loaded, case);
@@ -181,7 +180,7 @@ fn warn_of_other_sizes(loaded: &Loaded, results: &Results) {
         {
             note(format_args!(
                 "warning: pool {} has blockSize {}, so it can still assign the addresses of block \
-                 {block} a second time; run `ipamctl doctor`",
+                 {block} a second time. Run `ipamctl doctor`",
                 pool.name, pool.pool.block_size
             ));
         }

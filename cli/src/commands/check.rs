@@ -44,8 +44,8 @@ pub struct CheckArgs {
     #[arg(long)]
     pub show_all_ips: bool,
 
-    /// Number of rows of each list of addresses or findings; 0 shows all. Default: 10 on a
-    /// terminal, otherwise all.
+    /// Maximum number of rows in each list, or 0 for no limit. Default: 10 on a terminal, otherwise
+    /// no limit.
     #[arg(long, value_name = "N", value_parser = integer::<usize>)]
     pub limit: Option<usize>,
 
@@ -54,7 +54,7 @@ pub struct CheckArgs {
     pub show_problem_ips: bool,
 
     /// Also write a report of all addresses to this file, in the format of `calicoctl ipam check
-    /// -o`. The command `release` of both programs accepts the file.
+    /// -o`. Both ipamctl and calicoctl can release addresses from the report.
     #[arg(long, value_name = "FILE")]
     pub report: Option<PathBuf>,
 

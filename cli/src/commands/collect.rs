@@ -21,20 +21,20 @@ use crate::snapshot::{ClusterClient, note_changed};
 /// Arguments of `collect`.
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
-The file contains Calico's IPAM objects, and of pods, nodes, namespaces and virtual machines only the \
-     fields that ipamctl reads: names, node, owners, addresses, phase, whether containers run, and a \
-     few annotations. Of Services and CNI configurations it has the addresses and the names of \
-     pools. If a pool is disabled, it also has the annotations by which workloads request pools or \
-     addresses. The file contains no Secrets, environment variables or commands.")]
+The dump contains Calico's IPAM objects. For pods, nodes, namespaces and virtual machines, it \
+contains only the fields that ipamctl reads: names, node, owners, addresses, phase, whether \
+containers are running, and a few annotations. For Services and CNI configurations, it contains \
+addresses and pool names. If a pool is disabled, the dump also contains the workload annotations \
+that request pools or addresses. It contains no Secrets, environment variables or commands.")]
 pub struct CollectArgs {
     /// File to write. `-` writes to standard output.
     #[arg(value_name = "FILE")]
     pub file: PathBuf,
 
-    /// Replace the names of nodes, namespaces, pods, workloads, Services and virtual machines by
-    /// pseudonyms. Each name has the same pseudonym everywhere in the file. Labels are removed,
-    /// unless a pool selector or the programs read them. Addresses and names of pools are kept.
-    /// Selectors that compare only a part of a name do not match any more.
+    /// Replace the names of nodes, namespaces, pods, workloads, Services and virtual machines with
+    /// consistent pseudonyms. Labels are removed unless a pool selector, ipamctl or the operator
+    /// uses them. Addresses and pool names are kept. Selectors that match part of a name stop
+    /// matching.
     #[arg(long)]
     pub pseudonymize: bool,
 
@@ -66,7 +66,7 @@ pub(crate) fn run(args: &CollectArgs) -> Result<CommandResult, Error> {
         })
     })?;
     Ok(CommandResult::done(format!(
-        "{} written to {name}. Read the file with the option --from.\n",
+        "{} written to {name}. Use --from to read the file.\n",
         quantity(written, "object", "objects")
     )))
 }
@@ -82,7 +82,7 @@ fn write(
     let read = CollectedCluster::read(&cluster.store, SystemClock.now(), count);
     let read = cluster.wait(read)?;
     drop(progress);
-    let effect = "; the dump lacks the allocations and pods concerned, even if they are in use";
+    let effect = ". The dump omits the affected allocations and pods, even if they are in use";
     note_changed(read.changed(), effect);
     if let Some(caveat) = read.caveat() {
         note(format_args!("note: {caveat}"));
@@ -121,11 +121,11 @@ fn write(
 fn note_remaining_labels(labels: &LabelFilter) {
     let keys: Vec<&str> = labels.remaining().iter().map(String::as_str).collect();
     if keys.is_empty() {
-        note("note: the dump has no labels of nodes or namespaces");
+        note("note: the dump has no node or namespace labels");
     } else {
         note(format_args!(
-            "note: the dump keeps the labels of nodes and namespaces that a pool selector or \
-             the programs read. Review their values before you share the dump: {}",
+            "note: the dump includes the node and namespace labels that a pool selector, ipamctl \
+             or the operator uses ({}). Review their values before you share the dump",
             keys.join(", ")
         ));
     }

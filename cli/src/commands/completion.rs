@@ -19,7 +19,7 @@ Load the completions in the current shell:
   zsh:  source <(ipamctl completion zsh)
   fish: ipamctl completion fish | source")]
 pub struct CompletionArgs {
-    /// Shell for which the script is printed.
+    /// Shell to print the script for.
     #[arg(value_enum)]
     pub shell: Shell,
 }
@@ -27,8 +27,8 @@ pub struct CompletionArgs {
 /// Arguments of `man`.
 #[derive(Debug, Args)]
 pub struct ManArgs {
-    /// Folder for the manual pages.
-    #[arg(value_name = "FOLDER")]
+    /// Directory to write the man pages to.
+    #[arg(value_name = "DIRECTORY")]
     pub folder: PathBuf,
 }
 

@@ -20,11 +20,11 @@ use crate::snapshot::{About, ClusterClient, Leaks, Loaded, Order, Read, Source};
 /// Arguments of `diff`.
 #[derive(Debug, Args)]
 pub struct DiffArgs {
-    /// File with the earlier state.
+    /// The earlier dump.
     #[arg(value_name = "FILE")]
     pub before: PathBuf,
 
-    /// File with the later state. Default: the current state of the cluster.
+    /// The later dump. Default: the current state of the cluster.
     #[arg(value_name = "LATER_FILE", conflicts_with_all = ["kubeconfig", "context", "api_group"])]
     pub after: Option<PathBuf>,
 

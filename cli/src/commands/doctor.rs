@@ -28,22 +28,23 @@ use crate::{Error, operator_state};
 /// Arguments of `doctor`.
 #[derive(Debug, Args)]
 #[command(mut_arg("context", |arg| arg.action(ArgAction::Append).help(
-    "Kubeconfig context to use; repeat the option to compare clusters. Default: the current context")))]
+    "Kubeconfig context to use. Repeat the option to compare clusters. Default: the current \
+     context")))]
 pub struct DoctorArgs {
     /// All values of `--context`.
     #[command(flatten)]
     pub contexts: Contexts,
 
-    /// Compare the clusters of all contexts of the kubeconfig.
+    /// Check and compare all clusters in the kubeconfig.
     #[arg(long, conflicts_with_all = ["context", "from", "assigned_by"])]
     pub all_contexts: bool,
 
-    /// Treat the files as complete for this kind, even if they contain no such objects, or none of
-    /// some namespaces or nodes. Kinds: Pod, Node, VirtualMachine, VirtualMachineInstance.
+    /// Assume that the dump contains every object of this kind, so that a missing object counts as
+    /// deleted. Kinds: Pod, Node, VirtualMachine, VirtualMachineInstance.
     #[arg(long, value_name = "KIND", value_delimiter = ',')]
     pub complete: Vec<CompleteKind>,
 
-    /// Time as of which the addresses are judged, in RFC 3339 format. Default: the current time.
+    /// Time to use as the current time, in RFC 3339 format. Default: now.
     #[arg(long, value_name = "TIME", value_parser = time)]
     pub now: Option<DateTime<Utc>>,
 
@@ -109,7 +110,7 @@ fn examine(args: &DoctorArgs, source: &InputArgs) -> Result<(String, Diagnosis),
     loaded.prepare_advice()?;
     // Events only explain what is found without them, and many users may not list them.
     let events = loaded.pod_events().unwrap_or_default();
-    let _progress = Progress::new("trying remedies");
+    let _progress = Progress::new("simulating fixes");
     let known = Known::of(&loaded, now).with_requests(events)?;
     let mut facts = known.facts();
     let mut forecast = facts.forecast();

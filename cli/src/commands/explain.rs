@@ -32,13 +32,12 @@ use crate::{as_of, compat};
 /// Arguments of `explain`.
 #[derive(Debug, Args)]
 pub struct ExplainArgs {
-    /// What to explain: an IP address, a pod (`namespace/name`), a virtual machine
-    /// (`vm:namespace/name`), or the name of a node or handle. A prefix such as `pods/`, `node/`
-    /// or `handle/` selects the kind if a name is ambiguous.
+    /// An IP address, a pod (`namespace/name`), a virtual machine (`vm:namespace/name`), a node or
+    /// a handle. If a name is ambiguous, add a prefix such as `pods/`, `node/` or `handle/`.
     #[arg(value_name = "ADDRESS|POD|NODE|HANDLE")]
     pub target: String,
 
-    /// Namespace of the pod, if the target is the name of a pod without its namespace.
+    /// Namespace of the pod, if you specify only the pod's name.
     #[arg(short, long, value_name = "NAME", value_parser = namespace_name)]
     pub namespace: Option<String>,
 

@@ -40,42 +40,42 @@ const ZONE_FOLDERS: [&str; 4] = [
 /// Arguments of `history`.
 #[derive(Debug, Args)]
 pub struct HistoryArgs {
-    /// An IP address, a pod (`namespace/name`), a virtual machine (`vm:namespace/name`) or a node.
-    /// It need not exist any more. A name alone is that of a node, or of a pod in any namespace.
+    /// An IP address, a pod (`namespace/name`), a virtual machine (`vm:namespace/name`) or a node,
+    /// even if it no longer exists. A plain name matches a node, or a pod in any namespace.
     #[arg(value_name = "ADDRESS|POD|NODE")]
     pub target: String,
 
-    /// Namespace of the pod, if the target is the name of a pod without its namespace.
+    /// Namespace of the pod, if you specify only the pod's name.
     #[arg(short, long, value_name = "NAME", value_parser = namespace_name)]
     pub namespace: Option<String>,
 
-    /// Answer for this time, such as 2026-12-22T14:00:00Z, "2026-12-22 14:00 +01:00", "last tuesday
-    /// 14:00" or "2h ago". A time without a zone is local.
+    /// Time to look up, such as 2026-12-22T14:00:00Z, "2026-12-22 14:00 +01:00", "last tuesday
+    /// 14:00" or "2h ago". The default time zone is the local one.
     #[arg(long, value_name = "TIME", value_parser = past_time, conflicts_with = "since")]
     pub at: Option<Moment>,
 
-    /// List only the tenancies since this time or day, such as 2026-12-22 or 7d.
+    /// Show only the allocation history since this time or day, such as 2026-12-22 or 7d.
     #[arg(long, value_name = "TIME", value_parser = past_time)]
     pub since: Option<Moment>,
 
-    /// Read exported logs of the operator, in addition to those of its pods. Takes several files,
-    /// folders and archives; `-` reads standard input.
+    /// Read exported operator logs in addition to the logs of the operator's pods. Accepts files,
+    /// directories and archives. `-` reads standard input.
     #[arg(long, value_name = "FILE", num_args = 1..)]
     pub logs: Vec<PathBuf>,
 
-    /// Read only --logs, and neither a cluster nor a dump. Tenancies that have not ended are missing.
+    /// Read only --logs, without a cluster or dump. The result omits allocations that still exist.
     #[arg(long, requires = "logs", conflicts_with = "from")]
     pub logs_only: bool,
 
-    /// When the dump of --from was taken. Default: some time after its newest allocation.
+    /// When the --from dump was taken. Default: an unknown time after its newest allocation.
     #[arg(long, value_name = "TIME", value_parser = past_time, requires = "from")]
     pub dumped_at: Option<Moment>,
 
-    /// Namespace of the operator's pods. Default: the only one that has such pods.
+    /// Namespace of the operator. Required only if several namespaces contain operator pods.
     #[arg(long, value_name = "NAME", value_parser = namespace_name)]
     pub operator_namespace: Option<String>,
 
-    /// Label selector of the operator's pods.
+    /// Label selector for the operator's pods.
     #[arg(short = 'l', long, value_name = "SELECTOR", default_value = OPERATOR)]
     pub selector: String,
 
@@ -92,7 +92,7 @@ pub struct HistoryArgs {
 enum TimeError {
     #[error(transparent)]
     Invalid(#[from] MomentError),
-    #[error("{} is in the future: check the date and the zone", to_rfc3339(*.0))]
+    #[error("{} is in the future. Check the date and the time zone", to_rfc3339(*.0))]
     Future(Time),
 }
 
@@ -132,7 +132,8 @@ impl HistoryArgs {
             (Some(ObjectKind::Node), _) => Subject::Node(name.into()),
             (Some(ObjectKind::Handle | ObjectKind::Pool | ObjectKind::Namespace), _) => {
                 return Err(Error::Refused(format!(
-                    "{} is not an address, pod or node; write pod/ before a pod of that namespace",
+                    "{} is not an address, pod or node. For a pod in a namespace with that name, \
+                     add the prefix pod/",
                     target.text
                 )));
             }
@@ -158,19 +159,21 @@ impl HistoryArgs {
             let Some(moment) = moment else { continue };
             if moment.is_day && option != "--since" {
                 return Err(Error::Refused(format!(
-                    "{option} needs a time of day, as in \"2026-12-22 14:00\"; --since takes a day"
+                    "{option} needs a time of day, as in \"2026-12-22 14:00\". To specify a whole \
+                     day, use --since"
                 )));
             }
             if let Some(zone) = moment.assumed_zone {
                 if let Some(name) = unknown_zone() {
                     return Err(Error::Refused(format!(
-                        "{option} has no zone, and TZ={name} is not a zone that is installed here: \
-                         add an offset such as +01:00 to the time"
+                        "{option} has no time zone, and TZ={name} is not an installed time zone. \
+                         Add an offset such as +01:00 to the time"
                     )));
                 }
                 let time = to_rfc3339(moment.time);
                 note(format_args!(
-                    "note: {option} has no zone, so the local one is assumed (UTC{zone}): {time}"
+                    "note: {option} has no time zone, so it is read as local time (UTC{zone}), \
+                     which is {time}"
                 ));
             }
         }
@@ -200,7 +203,10 @@ impl State {
         let before = SystemClock.now();
         let loaded = match Loaded::read(Source::Allocations(&args.source), read) {
             Err(Error::NoInput) if !args.logs.is_empty() => {
-                note("note: there is no kubeconfig, so tenancies that have not ended are missing");
+                note(
+                    "note: no kubeconfig was found, so the result omits allocations that still \
+                     exist",
+                );
                 return Ok(None);
             }
             loaded => loaded?,
@@ -214,7 +220,7 @@ impl State {
             }
             (None, Some(dumped)) if dumped.time < newest => {
                 return Err(Error::Refused(format!(
-                    "--dumped-at is too early: the dump has an allocation of {}",
+                    "--dumped-at is too early: the dump contains an allocation made at {}",
                     to_rfc3339(newest)
                 )));
             }
@@ -273,13 +279,13 @@ fn check_clusters(reader: &LogReader, own: Option<&str>) -> Result<(), Error> {
     let list = others.join(", ");
     match own {
         Some(own) if !others.is_empty() => note(format_args!(
-            "note: lines of other clusters ({list}) are ignored: this one has the GUID {own}; \
-             --logs-only reads no cluster"
+            "note: ignoring log lines from other clusters ({list}), because this cluster has the \
+             GUID {own}. To read the logs without a cluster, use --logs-only"
         )),
         None if others.len() > 1 => {
             return Err(Error::Refused(format!(
-                "the logs are of several clusters ({list}): give only those of one, or name it with \
-                 --context or --from"
+                "the logs come from several clusters ({list}). Pass the logs of only one cluster, \
+                 or select a cluster with --context or --from"
             )));
         }
         _ => {}
@@ -300,8 +306,8 @@ pub(crate) fn run(args: &HistoryArgs) -> Result<CommandResult, Error> {
         && state.is_foreign(*ip)
     {
         note(format_args!(
-            "note: {ip} is in none of the present pools. History does not know the addresses of \
-             nodes, which pods use with hostNetwork or natOutgoing"
+            "note: {ip} is not in any current pool. The allocation history does not cover node \
+             addresses, which pods use with hostNetwork or natOutgoing"
         ));
     }
     let guid = state.as_ref().and_then(State::guid);

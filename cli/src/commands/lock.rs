@@ -18,13 +18,12 @@ use crate::user::user_name;
 /// Arguments of `lock`.
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
-While the datastore is locked, Felix stops on every node, so changes of network policies and routes \
-     are not applied. Pods that need an address do not start, and pods cannot be deleted. \
-     Tunnels ignore the lock: a calico-node that starts may still claim a block and an address. \
-     Keep the lock short, but run `ipamctl doctor` before `ipamctl unlock`. If an address in use \
-     has no allocation, as after a restore, the next pod may get that address.")]
+While the datastore is locked, Felix stops on every node, so network policy and route changes are \
+not applied. Pods that need an address cannot start, and pods cannot be deleted. A calico-node \
+that starts can still claim a block and a tunnel address. Keep the lock brief, and run `ipamctl \
+doctor` before you unlock.")]
 pub struct LockArgs {
-    /// Why the datastore is locked, for others who find it locked.
+    /// Reason for the lock, shown to other users.
     #[arg(long, value_name = "TEXT", default_value = "no reason given")]
     pub reason: String,
 
@@ -40,8 +39,9 @@ pub struct LockArgs {
 /// Arguments of `unlock`.
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
-This command does not check the addresses, so run `ipamctl doctor` first and follow its steps. \
-     If an address in use has no allocation, as after a restore, the next pod may get that address.")]
+Run `ipamctl doctor` first and follow its steps, because `unlock` does not check addresses. If an \
+address is in use but not allocated, for example after an etcd restore, a new pod can get the same \
+address.")]
 pub struct UnlockArgs {
     /// The cluster to connect to.
     #[command(flatten)]
@@ -99,17 +99,17 @@ fn set_lock(cluster: &ClusterClient, reason: Option<&str>) -> Result<LockChange,
                 });
             }
             Ok(_) => {
-                let why = "the API server has accepted the write, but has not changed \
-                           datastoreReady: check its admission webhooks and policies";
+                let why = "the API server accepted the write, but datastoreReady did not change. \
+                           Check the cluster's admission webhooks and policies";
                 return Err(Error::Refused(why.into()));
             }
             Err(StoreError::Forbidden(why) | StoreError::Invalid(why))
                 if why.contains("admission webhook") =>
             {
                 return Err(Error::Refused(format!(
-                    "{why}; Calico's webhook lets only Calico's own components change \
-                     ClusterInformation, and `ipamctl repair` and `ipamctl release ADDRESS` need \
-                     no lock"
+                    "{why}. Calico's webhook allows only Calico components to change \
+                     ClusterInformation. You can run `ipamctl repair` and `ipamctl release \
+                     ADDRESS` without a lock"
                 )));
             }
             // Another client has changed the object in the meantime.
@@ -130,8 +130,8 @@ pub(crate) fn lock(args: &LockArgs) -> Result<CommandResult, Error> {
     let LockChange { changed, before } = set_lock(&cluster, Some(&origin_of_lock))?;
     let text = if changed {
         "The datastore is locked. Until you run `ipamctl unlock`, Felix stops on every node, so \
-         changes of network policies and routes are not applied; pods that need an address do not \
-         start, and pods cannot be deleted. A calico-node that starts may still claim a block and a \
+         network policy and route changes are not applied. Pods that need an address cannot start, \
+         and pods cannot be deleted. A calico-node that starts may still claim a block and a \
          tunnel address. Before you unlock, run `ipamctl doctor` to check that every address in \
          use is allocated."
             .into()

@@ -62,12 +62,11 @@ pub(crate) use self::results::{ReleaseResult, ReleaseStatus};
 /// Arguments of `release`.
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
-An address is released only if it is leaked: its owner does not exist or no longer uses it. Addresses \
-     that are in use, whose state is uncertain, or that an annotation or the configuration of the \
-     operator excludes from releases, are refused. The grace period, circuit breaker and rate limit \
-     of the operator do not apply. The command asks for confirmation, reads \
-     the owners again immediately before each release, and never releases an allocation that has changed \
-     in the meantime. It records each release in a Kubernetes Event.")]
+An address is leaked if its owner no longer exists or no longer uses it. The command refuses \
+addresses that are in use, have an uncertain status, or are protected by an opt-out. The \
+operator's grace period, circuit breaker and rate limit do not apply. The command asks for \
+confirmation, checks each owner again just before the release, and skips any allocation that has \
+changed. Releases are recorded as Kubernetes Events.")]
 #[command(mut_arg("only", |only| only.hide(true)))]
 #[command(group(
     ArgGroup::new("selection")
@@ -85,13 +84,13 @@ pub struct ReleaseArgs {
     #[arg(long, value_name = "ADDRESS", hide = true)]
     pub ip: Vec<String>,
 
-    /// Release all leaked addresses that the filters select, if they are still leaked two minutes
-    /// later. If most nodes are missing, their addresses are kept.
+    /// Release all leaked addresses that match the filters and are still leaked two minutes later.
+    /// If most nodes (and at least two) are missing, their addresses are not released.
     #[arg(long)]
     pub all_leaked: bool,
 
-    /// Release the empty blocks of deleted nodes instead of addresses, so that other nodes can claim
-    /// them. If most nodes are missing, their blocks are kept.
+    /// Release the empty blocks of deleted nodes so that other nodes can claim them. If most nodes
+    /// (and at least two) are missing, their blocks are not released.
     #[arg(long, conflicts_with_all = ["addresses", "ip", "from_report", "unowned", "selection"])]
     pub empty_blocks: bool,
 
@@ -104,21 +103,21 @@ pub struct ReleaseArgs {
     #[arg(long, hide = true, value_name = "DURATION", value_parser = duration)]
     pub assume_read_takes: Option<TimeDelta>,
 
-    /// Release the leaked addresses and handles of a report that `ipamctl check --report FILE` or
-    /// `calicoctl ipam check -o` has written. With several reports, only what all of them list as
-    /// leaked is released. The datastore must be locked.
+    /// Release the leaked addresses and handles listed in a report from `ipamctl check --report
+    /// FILE` or `calicoctl ipam check -o`. With several reports, an entry must be leaked in all of
+    /// them. The datastore must be locked.
     #[arg(long, value_name = "FILE", num_args = 1.., conflicts_with_all = ["addresses", "ip"])]
     pub from_report: Vec<PathBuf>,
 
-    /// Continue although the opt-outs of an installed operator are invalid or cannot be read. Accept
-    /// reports that were written for another version of Calico, and reports while the datastore is
-    /// not locked. Addresses that are in use or known to be opted out are refused nevertheless.
+    /// Continue even if the operator's opt-outs are invalid or unreadable, a report is for another
+    /// Calico version, or --from-report is used without a lock. Addresses that are in use or have a
+    /// known opt-out are still refused.
     #[arg(long)]
     pub force: bool,
 
-    /// Also release addresses whose allocation names no pod, tunnel or virtual machine as its
-    /// owner. Nothing can prove that such an address is unused: check it yourself first. Addresses
-    /// that a pod, node or Service reports are refused nevertheless.
+    /// Also release addresses that have no pod, tunnel or virtual machine recorded as their owner.
+    /// ipamctl cannot prove that these addresses are unused, so verify that first. Addresses that a
+    /// pod, node or Service reports are still refused.
     #[arg(long, conflicts_with = "from_report")]
     pub unowned: bool,
 
@@ -351,9 +350,9 @@ fn render_results(
             if was_named || !results.is_empty() {
                 text(&results, screen)
             } else if args.empty_blocks {
-                "Found no empty block of a deleted node.\n".into()
+                "Found no empty blocks on deleted nodes.\n".into()
             } else {
-                "Found no leaked address to release.\n".into()
+                "Found no leaked addresses to release.\n".into()
             }
         })?,
         problems: has_problem || !not_judged.0.is_empty(),
@@ -380,7 +379,7 @@ fn release_batch(
     let report = cluster.wait(ipam.release_ips_with_handles(&exact, known))?;
     for (handle, error) in &report.handles_behind {
         note(format_args!(
-            "note: the count of handle {handle} was not lowered: {error}"
+            "note: the address count of handle {handle} could not be updated ({error})"
         ));
     }
     results.extend(candidates.iter().map(|c| {

@@ -34,25 +34,22 @@ const MAX_AGE_FOR_BLOCKS: Duration = Duration::from_secs(2);
 /// Arguments of `repair`.
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
-Blocks are the source of truth: the command corrects the counts of handles and the affinities to \
-     match them, and removes objects that no block needs. Allocated addresses are never changed. An \
-     allocation that is just being made looks like an inconsistency. The command therefore checks \
-     the objects twice, at least 15 minutes apart, and repairs only those that have not changed. \
-     It needs no lock. On a datastore that is locked already, it waits only as long as --wait \
-     says.")]
+The command corrects handle counts and block affinities to match the blocks, and deletes objects \
+that no block needs. It never changes allocated addresses. An allocation in progress can look like \
+an inconsistency, so the command checks twice and repairs only objects that did not change in \
+between. No lock is required.")]
 pub struct RepairArgs {
     /// Which options are on the command line.
     #[command(flatten)]
     pub given: Given,
 
-    /// Time for which an inconsistency must persist before the repair. The default applies only to
-    /// a locked datastore. Without a lock, the command waits 15m, and accepts less only with
-    /// --force.
+    /// Time between the two checks. The default applies only to a locked datastore. Without a lock,
+    /// the default is 15m, and a shorter wait requires --force.
     #[arg(long, value_name = "DURATION", value_parser = duration, default_value = "1m")]
     pub wait: TimeDelta,
 
-    /// Accept a --wait of less than 15m although the datastore is not locked, and repair although
-    /// the opt-outs of an installed operator are invalid or cannot be read.
+    /// Allow a --wait below 15m without a lock, and continue even if the operator's opt-outs are
+    /// invalid or unreadable.
     #[arg(long)]
     pub force: bool,
 
@@ -246,8 +243,8 @@ fn adoption_warning(args: &RepairArgs, loaded: &Loaded) -> Result<Option<String>
     let cases = loaded.unprotected()?;
     let warning = Loaded::unprotected_sentence(&cases, &args.cluster.target());
     Ok(warning.map(|text| {
-        text + " A repair changes no allocation, and keeps the handles and the affinity of a lost \
-                block that is in use."
+        text + " A repair does not change allocations. If a lost block is still in use, its \
+                handles and affinity are kept."
     }))
 }
 

@@ -44,8 +44,8 @@ pub struct ShowArgs {
     #[arg(long, visible_alias = "show-blocks")]
     pub blocks: bool,
 
-    /// Show the addresses that a node uses from the block of another node. Only this view can be
-    /// limited to a namespace: pools, blocks and nodes belong to none.
+    /// Show the addresses that nodes have borrowed from other nodes' blocks. This is the only view
+    /// that accepts --namespace.
     #[arg(long, visible_alias = "show-borrowed")]
     pub borrowed: bool,
 
@@ -57,12 +57,12 @@ pub struct ShowArgs {
     #[arg(long, visible_alias = "show-configuration")]
     pub configuration: bool,
 
-    /// Show the blocks of this node, and how many more the node can claim.
+    /// Show this node's blocks, and how many more it can claim.
     #[arg(long, value_name = "NAME", value_parser = node_name)]
     pub node: Option<String>,
 
-    /// Show pools and blocks in the columns of calicoctl, without reading pods. Leaked and cooling
-    /// addresses then count as in use.
+    /// Skip reading pods, and show the same columns as calicoctl. Leaked addresses and addresses in
+    /// cooldown then count as in use.
     #[arg(long, conflicts_with_all = ["ip", "borrowed", "configuration", "node", "full"])]
     pub no_pods: bool,
 
@@ -94,8 +94,8 @@ fn settings_text(settings: &[Setting], screen: &Screen) -> String {
 pub fn run(args: &ShowArgs) -> Result<CommandResult, Error> {
     let ip = args.ip.as_deref().map(address_of).transpose()?;
     if args.scope.namespace.is_some() && !args.borrowed {
-        let why = "pools and blocks belong to no namespace: use -n with --borrowed, or run \
-                   `ipamctl top pools -n NAME`";
+        let why = "pools and blocks are not namespaced. Use -n with --borrowed, or run `ipamctl \
+                   top pools -n NAME`";
         return Err(Error::Refused(why.into()));
     }
     watched(&args.watch, || {
@@ -160,7 +160,7 @@ fn view(args: &ShowArgs, loaded: &Loaded) -> Result<String, Error> {
             if let Some(needs) = feature_of(row).and_then(|f| loaded.capabilities().requirement(f))
             {
                 note(format_args!(
-                    "note: {} has no effect: it {needs}",
+                    "note: {} has no effect because it {needs}",
                     row.property
                 ));
             }

@@ -33,7 +33,7 @@ pub struct StatusArgs {
     #[arg(short = 'A', long, conflicts_with = "namespace")]
     pub all_namespaces: bool,
 
-    /// Label selector of the operator's pods.
+    /// Label selector for the operator's pods.
     #[arg(short = 'l', long, value_name = "SELECTOR", default_value = OPERATOR)]
     pub selector: String,
 
@@ -41,7 +41,7 @@ pub struct StatusArgs {
     #[arg(long, value_name = "PORT", default_value_t = 9095, value_parser = integer::<u16>)]
     pub port: u16,
 
-    /// Read the admin port at this address, such as 127.0.0.1:9095, instead of through a
+    /// Connect directly to the admin port at this address, such as 127.0.0.1:9095. Default:
     /// port-forward to the pods.
     #[arg(long, value_name = "HOST:PORT", value_parser = host_and_port,
         conflicts_with_all = ["namespace", "selector", "port"])]
@@ -193,7 +193,7 @@ fn in_cluster(args: &StatusArgs) -> Result<Vec<Replica>, Error> {
         let mut replica = Replica::new(name, pod.phase.clone(), status);
         if replica.is_not_running() {
             // The API server only says "pod not found".
-            replica.error = Some("the pod does not run".into());
+            replica.error = Some("the pod is not running".into());
         }
         if is_only_namespace
             && replica

@@ -60,12 +60,14 @@ impl Listing<'_> {
         let groups = by_group.values().map(|pods| self.group(pods, screen));
         let mut parts = Vec::from_iter(groups);
         let total = match (self.stuck.len(), self.young.len(), unseen.sentence()) {
-            (0, 0, None) => "No pod waits for an address.".into(),
-            (0, 0, Some(_)) => "No pod that was read waits for an address.".into(),
-            (0, ..) => format!("No pod has waited for {STARTING_SECONDS} s yet."),
+            (0, 0, None) => "No pods are waiting for an IP address.".into(),
+            (0, 0, Some(_)) => {
+                "None of the pods that were read are waiting for an IP address.".into()
+            }
+            (0, ..) => format!("No pod has been waiting for {STARTING_SECONDS} seconds or longer."),
             (pods, ..) => format!(
-                "{} for an address, with {}.",
-                quantity(pods, "pod waits", "pods wait"),
+                "{} for an IP address ({}).",
+                quantity(pods, "pod is waiting", "pods are waiting"),
                 quantity(by_group.len(), "cause", "causes")
             ),
         };
@@ -77,16 +79,17 @@ impl Listing<'_> {
         if self.young.is_empty() {
             return String::new();
         }
-        let pods = quantity(self.young.len(), "younger pod has", "younger pods have");
+        let pods = quantity(self.young.len(), "newer pod has", "newer pods have");
         let mut refused = self.young.iter().filter(|pod| pod.is_shortage);
         let Some(first) = refused.next() else {
-            return format!(" Not listed: {pods} no address, and may just be starting.");
+            return format!(" Not listed: {pods} no address yet and may still be starting.");
         };
         // Not `doctor`, which refers to this command while pods wait.
         let name = format!("pod/{}/{}", first.namespace, first.name);
         format!(
-            " Not listed: {pods} no address, and IPAM refuses {}: see `{}`.",
-            1 + refused.count(),
+            " Not listed: {pods} no address yet. IPAM cannot assign an address to {}. For details, \
+             run `{}`.",
+            quantity(1 + refused.count(), "newer pod", "newer pods"),
             ipam_diagnosis::Command::ipamctl("explain --full")
                 .value(name)
                 .line(&self.target)
@@ -110,7 +113,7 @@ impl Listing<'_> {
             out += &screen.fold(&line, 0);
         }
         if let others @ 1.. = pods.len().saturating_sub(named) {
-            out += &screen.fold(&format!("and {others} more, which -o wide lists"), 0);
+            out += &screen.fold(&format!("and {others} more (add -o wide to list them)"), 0);
         }
         let is_shared = pods.iter().all(|pod| pod.reason == first.reason);
         let reason = if is_shared {

@@ -25,7 +25,7 @@ const CONTROLLERS: &str = "IPAM controllers";
 /// Arguments of `version`.
 #[derive(Debug, Args)]
 pub struct VersionArgs {
-    /// Show only the version of this program, without connecting to a cluster.
+    /// Show only the ipamctl version, without connecting to a cluster.
     #[arg(long)]
     pub client: bool,
 

@@ -69,7 +69,7 @@ pub(crate) fn with_overdue(
     match cluster.wait(try_join_all(questions)) {
         Ok(answers) => state.overdue = answers.into_iter().flatten().collect(),
         Err(why) => {
-            state.health = Health::Unverified(format!("its releases cannot be checked: {why}"));
+            state.health = Health::Unverified(format!("its releases cannot be checked ({why})"));
         }
     }
     OperatorPresence::Present(state)

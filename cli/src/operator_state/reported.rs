@@ -96,8 +96,8 @@ impl Reported {
     pub(crate) fn decode(answer: &Value) -> Result<Self, String> {
         let mut answer = answer.clone();
         shorten_texts(&mut answer);
-        let mut status =
-            Self::deserialize(&answer).map_err(|e| format!("the response is no status: {e}"))?;
+        let mut status = Self::deserialize(&answer)
+            .map_err(|e| format!("the response is not a valid status ({e})"))?;
         status.conditions.truncate(MAX_CONDITIONS);
         Ok(status)
     }

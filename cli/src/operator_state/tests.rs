@@ -41,13 +41,13 @@ fn pods_and_lease_show_whether_the_operator_works() {
     let held = |holder, age| Election::Read(Some(lease(holder, age, &Value::Null)));
     let stopped = |why: &str| Health::Stopped(why.into());
     let no_leader = stopped("no replica is the leader");
-    let unverified = Health::Unverified("its Lease cannot be read: 403".into());
+    let unverified = Health::Unverified("its Lease cannot be read (403)".into());
     for (pods, election, want) in [
         ("ready unready", held("p0_1f", 40), Health::Working),
         ("ready ready", held("p0_1f", 41), no_leader.clone()),
         ("ready", Election::Read(None), no_leader),
         ("ready", held("", 1), Health::Working),
-        ("", held("", 1), stopped("none of its pods runs")),
+        ("", held("", 1), stopped("none of its pods is running")),
         ("", held("laptop_1f", 1), Health::Working),
         (
             "ready unready",
@@ -55,7 +55,11 @@ fn pods_and_lease_show_whether_the_operator_works() {
             stopped("its leader p1 is not ready"),
         ),
         ("ready", Election::Off, Health::Working),
-        ("crashed", Election::Off, stopped("none of its pods runs")),
+        (
+            "crashed",
+            Election::Off,
+            stopped("none of its pods is running"),
+        ),
         (
             "unready",
             Election::Off,
@@ -74,7 +78,7 @@ fn a_replica_counts_as_stopped_only_when_its_lease_shows_that() {
         pod: "p0".into(),
         although,
     };
-    let may_run = |why| Health::Unverified(format!("p0 may still run, although {why}"));
+    let may_run = |why| Health::Unverified(format!("p0 may still be running, although {why}"));
     let unread = || Election::Unread("403".into());
 
     let silent = installation("silent ready");
@@ -154,7 +158,7 @@ fn a_dump_shows_no_operator_unless_its_configuration_is_given() {
     let operator = given("mode: audit");
     let state = operator.state().expect("present");
     assert!(!state.enforces && matches!(state.health, Health::Unverified(_)));
-    let why = r#"its configuration is invalid: mode is "dry""#;
+    let why = r#"its configuration is invalid (mode is "dry")"#;
     assert_eq!(given("mode: dry"), OperatorPresence::Unknown(why.into()));
 }
 

@@ -27,8 +27,8 @@ use crate::progress::Progress;
 pub(crate) fn note_changed(changed: usize, effect: &str) {
     if changed > 0 {
         note(format_args!(
-            "note: left out {} that a second read did not confirm, as is usual while pods start \
-             and end{effect}",
+            "note: omitted {} that could not be confirmed by reading the objects again. This is \
+             normal while pods are starting and stopping{effect}",
             quantity(changed, "problem", "problems")
         ));
     }
@@ -55,7 +55,7 @@ impl Loaded {
         let Some(cluster) = &self.cluster else {
             return self.reviewed(findings);
         };
-        let _progress = Progress::new("reading suspect objects again");
+        let _progress = Progress::new("confirming problems");
         let suspects = self.suspects(findings);
         let confirmed = cluster.wait(suspects.confirm(&cluster.store, self.dump.age()))?;
         note_changed(confirmed.changed, "");
@@ -129,7 +129,7 @@ impl Loaded {
         let Some(cluster) = &self.cluster else {
             return Ok(findings);
         };
-        let progress = Progress::new("reading suspect objects again");
+        let progress = Progress::new("confirming problems");
         let suspects = self.suspects(findings).patient(is_patient);
         let age = self.dump.age();
         let objects = (&mut self.dump, &mut self.cache);

@@ -54,8 +54,8 @@ use crate::output::note;
 /// Option to read the whole cluster for a question about one object.
 #[derive(Clone, Copy, Debug, Default, Args)]
 pub struct FullArgs {
-    /// Read the whole cluster, although the objects of one address, pod, node or handle show that
-    /// it is in use. This also finds other pods that report the same address or wait for one.
+    /// Always read the whole cluster, instead of only the related objects. This also finds other
+    /// pods that report the same address or are waiting for one.
     #[arg(long)]
     pub full: bool,
 }
@@ -129,7 +129,8 @@ impl Question<'_> {
             }
         }
         Err(Error::Refused(format!(
-            "{ip} or its owner has changed during each of {ATTEMPTS} reads: run the command again"
+            "{ip} or its owner changed during each of {ATTEMPTS} attempts to read it. Run the \
+             command again"
         )))
     }
 
@@ -232,20 +233,23 @@ impl Question<'_> {
             cluster.note_once(format!("note: {text}"));
         }
         let unread = unread_objects(subject);
-        note(format_args!("note: not read without --full: {unread}"));
+        note(format_args!(
+            "note: only the related objects were read. Add --full to also check {unread}"
+        ));
     }
 }
 
 /// Says what a narrow read of a subject leaves out.
 fn unread_objects(subject: &Subject) -> &'static str {
     match subject {
-        Subject::Verdict(_) => "other blocks, pods and nodes, which may have the same address",
+        Subject::Verdict(_) => "whether other blocks, pods or nodes have the same address",
         Subject::Room(_) => {
-            "other nodes and their pods, which may use the same addresses or free ones"
+            "whether other nodes or their pods use the same addresses, or addresses that appear \
+             free"
         }
         _ => {
-            "other blocks, which may have further addresses of the same owner, also leaked ones; \
-             other nodes and their pods, which may report the same address or wait for it; opt-outs"
+            "opt-outs, the owner's addresses in other blocks (including leaks), and other nodes or \
+             pods that report the same address or are waiting for it"
         }
     }
 }

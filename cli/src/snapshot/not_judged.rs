@@ -26,13 +26,13 @@ impl NotJudged {
 
     /// Adds the comparison of pools with the addresses of Services.
     pub(crate) fn add_cluster_ips(&mut self) {
-        let phrase = "whether pools contain cluster IPs of Services";
+        let phrase = "whether pools contain Service cluster IPs";
         self.0.push(phrase.into());
     }
 
     /// Returns the sentence that ends a result; `None` if everything was judged.
     pub(crate) fn sentence(&self) -> Option<String> {
-        (!self.0.is_empty()).then(|| format!("Not judged: {}.", self.0.join("; ")))
+        (!self.0.is_empty()).then(|| format!("Not evaluated: {}.", self.0.join("; ")))
     }
 
     /// Ends a result for people with the sentence. Other formats stay as they are.
@@ -55,8 +55,9 @@ pub(super) fn notes_on_empty_lists(cache: &Inventory) -> Vec<String> {
     let empty = cache.empty_kinds();
     let note = |noun: &str| {
         format!(
-            "the cluster lists no {noun}, although allocations name some: their addresses are \
-             unknown; check that the API server, and any proxy before it, shows all {noun}s"
+            "the API server returned no {noun}s, although allocations refer to some, so the status \
+             of those addresses is unknown. Check that the API server, and any proxy in front of \
+             it, returns all {noun}s"
         )
     };
     let pods = empty.pods.then(|| note("pod"));
@@ -71,17 +72,21 @@ impl Loaded {
         let lacking: Vec<&str> = kinds.iter().copied().filter(|k| self.may_lack(k)).collect();
         if !lacking.is_empty() {
             let why = match self.cluster {
-                Some(_) => "of which the cluster lists none",
-                None => "which the dump may lack",
+                Some(_) => "because the cluster returned none",
+                None => "which may be missing from the dump",
             };
             let lacking = lacking.join(", ");
-            phrases.push(format!("what depends on objects of kind {lacking}, {why}"));
+            phrases.push(format!(
+                "anything that depends on objects of kind {lacking}, {why}"
+            ));
         }
         let bad = self.dump.bad.iter();
         let bad = bad.filter(|object| kinds.contains(&object.kind.as_str()));
         if let count @ 1.. = bad.count() {
             let objects = quantity(count, "object", "objects");
-            phrases.push(format!("what depends on {objects} that cannot be decoded"));
+            phrases.push(format!(
+                "anything that depends on {objects} that cannot be decoded"
+            ));
         }
         NotJudged(phrases)
     }
@@ -91,7 +96,7 @@ impl Loaded {
     pub(crate) fn not_judged_with_config(&self, kinds: &[&str]) -> NotJudged {
         let mut not_judged = self.not_judged(kinds);
         if self.known_config().is_none() {
-            let phrase = "what depends on the IPAM configuration, which is unknown";
+            let phrase = "anything that depends on the IPAM configuration, which is unknown";
             not_judged.0.push(phrase.into());
         }
         not_judged
@@ -102,8 +107,8 @@ impl Loaded {
         let blocks = self.dump.bad.iter().filter(|bad| bad.kind == "IPAMBlock");
         if let count @ 1.. = blocks.count() {
             note(format_args!(
-                "note: the figures leave out the addresses of {} that cannot be decoded: see \
-                 `ipamctl check`",
+                "note: the figures omit the addresses in {} that cannot be decoded. For details, \
+                 run `ipamctl check`",
                 quantity(count, "block", "blocks")
             ));
         }

@@ -323,13 +323,13 @@ pub(super) fn why_nothing_is_released(update: &Update) -> Option<String> {
         Update::Config(Err(e)) => Some(format!("the IPAM configuration cannot be decoded: {e}")),
         Update::Config(Ok(RowEvent::Put(row))) => row.value.validate_stored().err().map(|e| {
             format!(
-                "the IPAM configuration is invalid, so the operator releases nothing: {e}; \
-                 to correct it, see `ipamctl configure --help`"
+                "the IPAM configuration is invalid, so the operator does not release addresses: \
+                 {e}. To correct it, see `ipamctl configure --help`"
             )
         }),
         Update::Cluster(Ok(RowEvent::Put(row))) if row.value.ready == Some(false) => Some(format!(
-            "the datastore is locked ({}), so pods that need an address do not start, and the \
-             operator releases nothing",
+            "the datastore is locked ({}), so pods that need an address cannot start, and the \
+             operator does not release addresses",
             Lock::origin(&ClusterDetails::of(row).lock_reason)
         )),
         _ => None,

@@ -96,11 +96,11 @@ impl Loaded {
         let otherwise = if scope.is_statement_contradicted() {
             "see docs/runbooks.md#pods-of-another-plugin"
         } else {
-            "--assigned-by other"
+            "add --assigned-by other"
         };
         Err(Error::Refused(format!(
-            "{doubt}; if the first file in /etc/cni/net.d on a node has the IPAM type \
-             calico-ipam, add --assigned-by calico, otherwise {otherwise}"
+            "{doubt}. Check the first file in /etc/cni/net.d on a node. If its IPAM type is \
+             calico-ipam, add --assigned-by calico. Otherwise, {otherwise}"
         )))
     }
 
@@ -144,8 +144,8 @@ impl Loaded {
                     && !matches!(e, StoreError::NotServed(_))
                 {
                     note(format_args!(
-                        "warning: cannot list the IPAMHandles, which would show whether Calico's \
-                         IPAM has lost its blocks: {}",
+                        "warning: cannot list IPAMHandles ({}), so it is unknown whether Calico \
+                         IPAM has lost its blocks",
                         chain(&e)
                     ));
                 }

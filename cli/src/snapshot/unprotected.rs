@@ -238,8 +238,8 @@ impl Loaded {
         let named = Affected::of(cases.iter().map(|case| case.ip)).phrase(3);
         let remedy = adopt_or_doctor(cases).line(target);
         Some(format!(
-            "Warning: {count} in use without an allocation ({named}). IPAM counts such an address \
-             as free, and may give it to another pod: run `{remedy}`."
+            "Warning: {count} in use without an allocation ({named}). Calico IPAM considers such \
+             addresses unallocated and may assign them to other pods. Run `{remedy}`."
         ))
     }
 }

@@ -120,7 +120,8 @@ pub fn brake_allowance(addresses: u64, now: DateTime<Utc>) -> String {
 const MAX_ALLOWANCE: u64 = 1_000_000;
 
 /// How to read [`proposed_values`], as the end of a sentence that asks for a permit.
-pub const PROPOSAL: &str = "for an hour with these chart values, which have a margin of 5 %, at least 5, for further leaks";
+pub const PROPOSAL: &str = "for one hour with these chart values, which include a margin of 5% (at \
+                            least 5 addresses) for new leaks";
 
 /// Returns the chart values that permit the `due` releases, as an argument of Helm's `--set`.
 pub fn proposed_values(due: u64, now: DateTime<Utc>) -> String {

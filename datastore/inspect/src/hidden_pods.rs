@@ -46,11 +46,12 @@ pub fn caveat(access: &PodAccess) -> Option<String> {
     }
     let namespaces = Vec::from_iter(access.hidden.iter().map(String::as_str)).join(", ");
     Some(format!(
-        "reading pods is forbidden in some namespaces, so the list may hide a user of any address. \
-         Release nothing as this user. There, the addresses of missing pods are unknown: {namespaces}"
+        "you are not allowed to read pods in some namespaces ({namespaces}), so a pod that you \
+         cannot see could be using any address. Do not release addresses as this user. In these \
+         namespaces, addresses whose pod is not listed have the status unknown"
     ))
 }
 
 /// The caveat if no read by name has confirmed the list.
-pub const UNCONFIRMED: &str =
-    "missing pods could not be read by name, so they are gone only if no proxy filters lists";
+pub const UNCONFIRMED: &str = "missing pods could not be looked up by name. If a proxy filters pod \
+                               lists, these pods may still exist";

@@ -335,7 +335,7 @@ fn config_source(
         (None, Some(variable)) if variable["valueFrom"].is_null() => text(&variable["value"]),
         (None, None) if items(&container["envFrom"]).next().is_none() => "",
         (None, _) => {
-            let what = format!("the file that {VARIABLE} may name");
+            let what = format!("the file that {VARIABLE} may specify");
             return Some((other(what), None));
         }
     };

@@ -89,7 +89,7 @@ impl NamespaceRoom {
             "pools"
         };
         let mut message = format!(
-            "names the {noun} {}, and its next pod gets no IPv{} address on {nodes}: {}",
+            "specifies the {noun} {}, and its next pod cannot get an IPv{} address on {nodes}: {}",
             self.pools.join(", "),
             self.family.number(),
             self.reason()
@@ -258,8 +258,9 @@ impl<'a> PoolUsers<'a> {
         let (largest, _) = counts.iter().max_by_key(|(_, count)| **count)?;
         let addresses = quantity(counts.values().sum::<usize>(), "address", "addresses");
         Some(format!(
-            "other namespaces, above all {largest}, hold {addresses} there; if they have another \
-             pool, the nodeSelector `!all()` keeps out all pods that do not name this one"
+            "other namespaces (mainly {largest}) use {addresses} there. If those namespaces can \
+             use another pool, set this pool's nodeSelector to `!all()` so that only pods that \
+             request the pool can use it"
         ))
     }
 }

@@ -266,8 +266,8 @@ impl<'sink> Reader<'_, 'sink> {
             (Ok(_), Some(why)) => return Err((kind, unreadable(kind, &why))),
             (Err(StoreError::NotServed(_)), _) if self.is_lenient || !list.is_required => {}
             (Err(StoreError::Forbidden(_)), _) if kind == services::KIND => {
-                let why = "listing Services is forbidden, so the addresses of load balancers are \
-                           not judged";
+                let why =
+                    "listing Services is forbidden, so load balancer addresses are not evaluated";
                 let mut note = why.to_owned();
                 if self.kinds.has(EVERY_SERVICE) {
                     note += ", and pools are not compared with cluster IPs";

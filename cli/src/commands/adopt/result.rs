@@ -159,7 +159,7 @@ impl RestoredBlock {
                 "Block {cidr} exists again, but no node routes to it, because the affinity of node \
                  {node} was not written: {why}."
             ),
-            (None, _) => format!("Block {cidr} is to be restored, with its affinity."),
+            (None, _) => format!("Block {cidr} will be restored with its affinity."),
         }
     }
 }
@@ -201,7 +201,7 @@ fn steps_for(cases: &[Case]) -> Vec<Step> {
     );
     if !users.is_empty() {
         steps.push(Step::ask_doctor(format!(
-            "get the steps that give another address to {}",
+            "find out how to get a new address for {}",
             Affected::of(users).phrase(5)
         )));
     }
@@ -326,18 +326,18 @@ impl Results {
         } else if is_dry_run {
             let count = self.count(AdoptionStatus::WouldAdopt);
             format!(
-                "Dry run: {count} would be adopted, and {refused} refused; nothing was written."
+                "Dry run: {count} would be adopted, and {refused} refused. Nothing was changed."
             )
         } else {
             let count = self.count(AdoptionStatus::Adopted);
             format!("Adopted: {count}. Refused: {refused}.")
         };
         if self.has_failures() {
-            text += " Some writes failed: remove their cause, and run the command again.";
+            text += " Some writes failed. Fix the cause and run the command again.";
         }
         if self.left_out > 0 {
             let count = quantity(self.left_out, "address that is", "addresses that are");
-            text += &format!(" The filters leave out {count} in use without an allocation.");
+            text += &format!(" The filters exclude {count} in use without an allocation.");
         }
         text
     }
@@ -348,9 +348,9 @@ impl Results {
         }
         let remaining = self.count(AdoptionStatus::WouldAdopt) + self.left_out;
         let heading = if remaining > 0 || self.has_failures() {
-            "For the refused addresses, once all others are adopted:"
+            "After all other addresses are adopted, fix the refused addresses:"
         } else {
-            "For the refused addresses:"
+            "To fix the refused addresses:"
         };
         let steps = steps_text(&self.steps, target, 2, screen);
         format!("\n{}{steps}", screen.fold(heading, 0))

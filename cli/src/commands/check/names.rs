@@ -22,7 +22,8 @@ pub(super) fn listed<'a>(args: &CheckArgs, checked: &'a Checked) -> Cow<'a, [Che
     let kept = problems.len() - listed.len();
     if kept > 0 {
         note(format_args!(
-            "note: left out {} that must be kept; without `-o name`, the command says why",
+            "note: omitted {} that must not be released. To see why, run the command without `-o \
+             name`",
             quantity(kept, "leaked address", "leaked addresses")
         ));
     }

@@ -35,7 +35,9 @@ impl Class {
     fn outlook(self) -> &'static str {
         match self {
             Self::Leaked(fate) => fate.reason(),
-            Self::Unknown => "an uncertain address counts as in use, and is never released",
+            Self::Unknown => {
+                "an address with an uncertain status is treated as in use and is never released"
+            }
         }
     }
 }
@@ -120,8 +122,8 @@ impl Adviser<'_> {
     ) -> Vec<Step> {
         let explain = |text| vec![Step::run(text, Command::ipamctl("explain").value(ip))];
         match class {
-            Class::Unknown => explain("see what is uncertain"),
-            Class::Leaked(Fate::Kept) => explain("see what keeps it"),
+            Class::Unknown => explain("find out why the status is uncertain"),
+            Class::Leaked(Fate::Kept) => explain("find out what prevents the release"),
             Class::Leaked(fate) => {
                 let release = self.filter.append_to(Forecast::release_all());
                 forecast.steps_with(fate, leaks, &release)

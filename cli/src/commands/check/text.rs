@@ -98,15 +98,15 @@ impl<'a> Layout<'a> {
             None => format!("Check complete; found {found}."),
             Some(rest) => format!("Check incomplete; found {found}. {rest}"),
         };
-        let waiting = quantity(checked.waiting_pods, "pod waits", "pods wait");
+        let waiting = quantity(checked.waiting_pods, "pod is waiting", "pods are waiting");
         let outage = match (checked.is_locked, checked.waiting_pods) {
             (false, 0) => return line,
-            (false, _) => format!("{waiting} for an address"),
+            (false, _) => format!("{waiting} for an IP address"),
             (true, 0) => "the datastore is locked".into(),
-            (true, _) => format!("the datastore is locked, and {waiting} for an address"),
+            (true, _) => format!("the datastore is locked, and {waiting} for an IP address"),
         };
         let doctor = Command::ipamctl("doctor").line(self.target);
-        line += &format!(" Also, {outage}: run `{doctor}`.");
+        line += &format!(" Also, {outage}. Run `{doctor}`.");
         line
     }
 
@@ -161,9 +161,10 @@ impl<'a> Layout<'a> {
             .iter()
             .any(|(_, row)| is_about_deleted_node(row.verdict))
         {
-            text += &self
-                .screen
-                .fold("A node has departed if its Node object was deleted.", 0);
+            text += &self.screen.fold(
+                "A node counts as deleted if its Node object no longer exists.",
+                0,
+            );
         }
         text
     }
@@ -291,11 +292,11 @@ fn verdict(checked: &Checked) -> String {
     if count(problems) == 0 {
         let reservation = match checked.not_judged.sentence() {
             _ if checked.is_locked => ", but the datastore is locked",
-            _ if checked.waiting_pods > 0 => ", but pods wait for an address",
-            Some(_) => ", but not everything could be judged",
+            _ if checked.waiting_pods > 0 => ", but pods are waiting for an IP address",
+            Some(_) => ", but not everything could be evaluated",
             None => "",
         };
-        return format!("Found no problem{reservation}.");
+        return format!("Found no problems{reservation}.");
     }
     let findings = problems.iter().filter(|p| p.allocation.is_none());
     let of_severity = |severity| findings.clone().filter(|p| p.severity == severity).count();
@@ -318,11 +319,11 @@ fn verdict(checked: &Checked) -> String {
 /// Explains the values of the column `STATE` in the format `wide`. A pipe may be searched for them.
 fn state_legend(allocations: &[&CheckedAllocation], screen: &Screen) -> String {
     let meanings = [
-        (LeakState::Grace, "waits for its grace period"),
-        (LeakState::Due, "needs no further wait"),
+        (LeakState::Grace, "is waiting for its grace period to end"),
+        (LeakState::Due, "is ready to be released"),
         (
             LeakState::WithNode,
-            "goes with the last address of its node",
+            "is released with the last address on its node",
         ),
         (
             LeakState::HandleHeld,
@@ -338,7 +339,7 @@ fn state_legend(allocations: &[&CheckedAllocation], screen: &Screen) -> String {
     );
     let kept = (
         AnyLeakState::Kept,
-        "is kept for a reason that `ipamctl explain ADDRESS` gives",
+        "is kept for a reason that `ipamctl explain ADDRESS` shows",
     );
     let meanings = meanings.into_iter().chain([unready, kept]);
     let occurs = |state: AnyLeakState| allocations.iter().any(|a| a.state == Some(state));
@@ -350,7 +351,7 @@ fn state_legend(allocations: &[&CheckedAllocation], screen: &Screen) -> String {
         return String::new();
     }
     format!(
-        "STATE, for an operator that releases: {}.\n",
+        "STATE shows how an operator in enforce mode treats each leak: {}.\n",
         used.join("; ")
     )
 }
@@ -381,6 +382,6 @@ impl CheckItem {
             ..
         } = self;
         let finding = screen.fold(&format!("{severity}: {kind}: {object}: {message}"), 0);
-        finding + &screen.fold(&format!("Remedy: {advice}"), 4)
+        finding + &screen.fold(&format!("Fix: {advice}"), 4)
     }
 }

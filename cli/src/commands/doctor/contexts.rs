@@ -156,7 +156,10 @@ fn text(clusters: &[DiagnosedCluster], target: &Target, screen: &Screen) -> Stri
             context: Some(first.context.clone()),
             ..target.clone()
         };
-        let step = Step::run("see the steps for one cluster", Command::ipamctl("doctor"));
+        let step = Step::run(
+            "to see the suggested steps, check one cluster at a time",
+            Command::ipamctl("doctor"),
+        );
         out += &steps_text(&[step], &target, 0, screen);
     }
     out

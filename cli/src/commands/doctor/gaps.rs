@@ -50,7 +50,7 @@ fn of_room(loaded: &Loaded) -> NotJudged {
     let mut not_judged = loaded.not_judged(OF_ROOM);
     let networks = networks_in_files(&loaded.dump.requests);
     if networks.calico_config(loaded.capabilities()) == CalicoConfig::Unread {
-        let phrase = format!("whether the ConfigMap {CALICO_CONFIG} names pools");
+        let phrase = format!("whether the ConfigMap {CALICO_CONFIG} specifies pools");
         not_judged.0.push(phrase);
     }
     not_judged
@@ -67,7 +67,7 @@ fn of_pools(loaded: &Loaded) -> NotJudged {
 fn of_conflicts(loaded: &Loaded) -> NotJudged {
     let mut not_judged = loaded.not_judged(NotJudged::AUDITED);
     if loaded.were_services_refused() {
-        let phrase = "whether pods use cluster IPs of Services";
+        let phrase = "whether pods use Service cluster IPs";
         not_judged.0.push(phrase.into());
     }
     not_judged
@@ -77,7 +77,7 @@ fn of_leaks(loaded: &Loaded, forecast: &Forecast<'_>) -> NotJudged {
     let has_leaks = !forecast.leaks().is_empty();
     let mut not_judged = loaded.not_judged(if has_leaks { OF_FATES } else { OF_VERDICTS });
     if has_leaks && loaded.configured_partly {
-        let phrase = "which leaks the opt-outs of the operator keep";
+        let phrase = "which leaks are protected by the operator's opt-outs";
         not_judged.0.push(phrase.into());
     }
     if let count @ 1.. = of_unread_services(loaded) {

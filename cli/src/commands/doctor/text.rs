@@ -53,7 +53,7 @@ pub(super) fn screen(diagnosis: &Diagnosis, target: &Target, screen: &Screen) ->
         .flat_map(|s| &s.command);
     if !target.files.is_empty() && commands.any(|command| command.needs_cluster()) {
         out += &screen.fold(
-            "Commands without --from are for the cluster of the dump.",
+            "Run commands without --from against the cluster that the dump came from.",
             3,
         );
     }
@@ -102,7 +102,7 @@ fn rest(all: &[Problem], shown: usize, room: usize, screen: &Screen) -> String {
         named += &text;
     }
     let hint = format!(
-        "Add -o wide for the rest: {}.",
+        "Add -o wide to see the remaining details ({}).",
         Problem::counted(&all[shown..])
     );
     format!("\n{named}{}", screen.fold(&hint, 0))

@@ -173,7 +173,7 @@ impl Explainer<'_> {
             return add_cooldown(out, released, self.loaded.config().cooldown(), self.now);
         }
         if out.block.is_some() {
-            out.why = "the block has not allocated the address".into();
+            out.why = "the address is unallocated in its block".into();
         }
         out.obstacles = obstacles(self.loaded, out.ip);
         out.is_assignable = out.obstacles.is_empty();
@@ -196,13 +196,13 @@ impl Explainer<'_> {
             out.used_by.join(" and "),
             out.why
         );
-        let conflict = "the address is used without an allocation: whoever receives it will \
-                        conflict with its user";
+        let conflict = "the address is in use but not allocated, so assigning it to a new pod \
+                        would cause a conflict";
         if out.is_assignable || out.verdict == Verdict::Cooling.kind() {
             out.obstacles.push(conflict.into());
         }
         if steps.is_none() && out.is_assignable && users.iter().any(|user| user.is_external()) {
-            let step = Step::ask_doctor("get the steps that keep pods from getting the address");
+            let step = Step::ask_doctor("find out how to prevent pods from getting this address");
             out.advise(vec![step], self.target);
         }
     }
@@ -230,7 +230,9 @@ fn add_cooldown(out: &mut ExplainedAddress, released: Time, cooldown: TimeDelta,
     out.obstacles.push(if end > now {
         format!("the cooldown ends at {}", to_rfc3339(end))
     } else {
-        "the cooldown has ended; the next write to the block makes the address available".into()
+        "the cooldown has ended, and the address becomes available the next time the block is \
+         updated"
+            .into()
     });
 }
 
@@ -269,7 +271,7 @@ fn read_times(loaded: &Loaded, a: &ExplainedAllocation, known: &mut KnownTimes) 
     {
         let at = to_rfc3339(at);
         found.push(format!(
-            "pod {namespace}/{name} is being deleted, due at {at}"
+            "pod {namespace}/{name} is terminating, and its deletion is due at {at}"
         ));
     }
     if let Some(node) = &a.node

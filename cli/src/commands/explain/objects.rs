@@ -17,7 +17,7 @@ use super::address::field;
 use super::{ExplainTarget, ExplainedAddress};
 use crate::output::{Screen, TextTable, text as column};
 use crate::snapshot::Loaded;
-use crate::steps::steps_text;
+use crate::steps::{sentence, steps_text};
 use crate::waiting::StuckPod;
 
 /// Number of addresses of an object beyond which each gets only a row of a table.
@@ -62,17 +62,17 @@ fn pod_text(
     let mut out = field(screen, "Pod:", &format!("{name}: {}", pod_line(cache, pod)));
     if addresses.is_empty() {
         let why = match cache.pod(pod) {
-            Lookup::Seen(facts) if facts.host_network => "the pod uses the addresses of its node",
+            Lookup::Seen(facts) if facts.host_network => "the pod uses the host network",
             Lookup::Seen(facts) if facts.node.is_none() => "the pod is not scheduled yet",
             Lookup::Seen(_) => "no address is allocated to the pod",
-            _ => "no address is allocated to a pod of this name",
+            _ => "no address is allocated to a pod with this name",
         };
-        out += &field(screen, "Addresses:", &format!("none: {why}"));
+        out += &field(screen, "Addresses:", &format!("none ({why})"));
     }
     let explained = |pod: &&StuckPod| addresses.is_empty() || pod.leaks;
     for pod in waiting.iter().filter(explained) {
         out += &field(screen, "Reason:", &pod.explanation);
-        out += &field(screen, "Remedy:", &pod.remedy);
+        out += &field(screen, "Fix:", &pod.remedy);
     }
     out
 }
@@ -104,7 +104,7 @@ fn handle_text(loaded: &Loaded, handle: &HandleId, screen: &Screen) -> String {
         out += &field(
             screen,
             "Addresses:",
-            "none: no block has an address of this handle",
+            "none (no block contains an address with this handle)",
         );
     }
     out
@@ -122,8 +122,8 @@ fn node_text(
     let name = cache.node_text(node);
     let state = match cache.node(node) {
         Lookup::Seen(()) => "exists",
-        Lookup::Absent => "departed: the Node object does not exist",
-        Lookup::Unsure => "unknown: it is uncertain whether the Node object exists",
+        Lookup::Absent => "deleted (the Node object does not exist)",
+        Lookup::Unsure => "unknown (the Node object may or may not exist)",
     };
     let mut out = field(screen, "Node:", &format!("{name}: {state}"));
     let blocks: Vec<String> = cache
@@ -186,11 +186,12 @@ pub(super) fn remedies(addresses: &[ExplainedAddress], target: &Target, screen: 
     for address in addresses.iter().filter(|a| !a.steps.is_empty()) {
         if seen.insert((address.fate, &address.remedy)) {
             let conflict = match address.seq {
-                Some(_) => "an address is used by somebody who does not own it",
-                None => "IPAM may give an address in use to another pod",
+                Some(_) => "an address is used by a pod or node that does not own it",
+                None => "IPAM may assign an address that is already in use to another pod",
             };
             let cause = address.fate.map_or(conflict, Fate::reason);
-            out += &format!("\n{}", screen.fold(&format!("Remedy, because {cause}:"), 0));
+            let heading = format!("{} Suggested steps:", sentence(cause, '.'));
+            out += &format!("\n{}", screen.fold(&heading, 0));
             out += &steps_text(&address.steps, target, 2, screen);
         }
     }
@@ -219,14 +220,14 @@ fn empty_blocks_text(loaded: &Loaded, node: &str, named: &Target, screen: &Scree
     if let count @ 1.. = blocks.releasable().count() {
         let are = quantity(count, "block is", "blocks are");
         let step = Step::run(
-            "unless an operator releases such blocks, run",
+            "if no operator releases empty blocks, run",
             changes::release_empty_blocks(),
         );
         let remedy = format!(
             "{are} empty; {}",
             loaded.release_guard().apply(step).clause(named)
         );
-        out += &field(screen, "Remedy:", &remedy);
+        out += &field(screen, "Fix:", &remedy);
     }
     out
 }
@@ -256,8 +257,8 @@ fn kept_by(addresses: &[ExplainedAddress]) -> Option<String> {
         ),
         (
             count(&|a| is(a, VerdictKind::Leaked) && !held(a)),
-            "leaked address that waits for its release",
-            "leaked addresses that wait for their release",
+            "leaked address that is waiting to be released",
+            "leaked addresses that are waiting to be released",
         ),
     ];
     let parts: Vec<String> = parts

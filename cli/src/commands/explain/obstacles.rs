@@ -47,7 +47,9 @@ fn pool_obstacles(loaded: &Loaded, ip: IpAddr) -> Vec<String> {
                 "pool {name} assigns addresses only on request (assignmentMode: Manual)"
             ));
         } else if !nodes.is_empty() && nodes.iter().all(|n| deselects(pool, &n.value.labels)) {
-            reasons.push(format!("the node selector of pool {name} selects no node"));
+            reasons.push(format!(
+                "the node selector of pool {name} does not match any node"
+            ));
         } else {
             // One pool that can be used is enough.
             return Vec::new();
@@ -61,7 +63,7 @@ fn block_obstacle(loaded: &Loaded, ip: IpAddr) -> Option<String> {
     let cache = &loaded.cache;
     let config = loaded.config();
     let Some((_, block)) = cache.blocks_with(ip).next() else {
-        let none = "no block contains the address, and nodes must not claim new blocks \
+        let none = "no block contains the address, and nodes are not allowed to claim new blocks \
                     (autoAllocateBlocks is false)";
         return (!config.auto_allocate_blocks).then(|| none.into());
     };
@@ -71,8 +73,8 @@ fn block_obstacle(loaded: &Loaded, ip: IpAddr) -> Option<String> {
         {
             let node = cache.node_text(node);
             Some(format!(
-                "block {} belongs to node {node}, which does not exist, and other nodes must not \
-                 use the block (strictAffinity is true)",
+                "block {} belongs to node {node}, which does not exist, and other nodes cannot use \
+                 the block (strictAffinity is true)",
                 block.cidr
             ))
         }

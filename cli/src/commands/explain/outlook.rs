@@ -96,33 +96,38 @@ impl<'a> Outlook<'a> {
             && let Some(obstacle) = leak.obstacle
         {
             return Some(Prospect {
-                release: format!("not at present: {obstacle}"),
+                release: format!("not currently, because {obstacle}"),
                 fate: leak.fate,
                 steps: Vec::new(),
             });
         }
         let mut release = match (leak.fate, self.time_of_release(wait)) {
             (fate, _) if leak.is_released_despite_hold => {
-                format!("by Calico's own controller, although {}", fate.reason())
+                format!("by calico-kube-controllers, even though {}", fate.reason())
             }
-            (Fate::Calico, _) => "by Calico's own controller, after its grace period".into(),
+            (Fate::Calico, _) => "by calico-kube-controllers, after its grace period".into(),
             (Fate::CalicoAgeUnknown | Fate::CalicoLate, _) => {
-                format!("not certainly: {}", leak.fate.reason())
+                format!("uncertain, because {}", leak.fate.reason())
             }
-            (Fate::UnreadOperator, Some(time)) => format!("only if the operator works, {time}"),
-            (Fate::NodeNotReady, _) => format!("not at present: {}", leak.fate.reason()),
+            (Fate::UnreadOperator, Some(time)) => {
+                format!("only if the operator is working, {time}")
+            }
+            (Fate::NodeNotReady, _) => format!("not currently, because {}", leak.fate.reason()),
             (Fate::Released, Some(time)) => format!("by the operator, {time}"),
             (Fate::UnknownOperator, Some(time)) => {
                 format!("only by an operator in enforce mode, {time}")
             }
             (Fate::UnknownOperator, None) => {
-                format!("not automatically: {}", Fate::NoGracePeriod.reason())
+                format!(
+                    "not automatically, because {}",
+                    Fate::NoGracePeriod.reason()
+                )
             }
-            (fate, _) => format!("not automatically: {}", fate.reason()),
+            (fate, _) => format!("not automatically, because {}", fate.reason()),
         };
         for (namespace, outlook) in &self.by_namespace {
             release += &format!(
-                "; according to namespace {namespace}, {}",
+                "; according to the operator in namespace {namespace}, {}",
                 outlook.of(at, wait)?.release
             );
         }
@@ -149,12 +154,12 @@ impl<'a> Outlook<'a> {
     /// Describes when an operator releases a leak; `None` if a grace period of 0 prevents that.
     fn time_of_release(&self, wait: Wait) -> Option<String> {
         match wait {
-            Wait::Now => Some("at once, because the node has departed".into()),
-            Wait::WithNode => Some("after all other addresses of the departed node".into()),
+            Wait::Now => Some("immediately, because the node was deleted".into()),
+            Wait::WithNode => Some("after all other addresses on the deleted node".into()),
             Wait::Grace | Wait::VmGrace => {
                 let grace = self.limits.due(wait, Time::UNIX_EPOCH)? - Time::UNIX_EPOCH;
                 let grace = in_minutes(grace);
-                Some(format!("{grace} after it first saw the leak"))
+                Some(format!("{grace} after it detects the leak"))
             }
         }
     }

@@ -34,7 +34,9 @@ pub(super) fn read_files(paths: &[PathBuf], reader: &mut LogReader) -> Result<()
     for path in paths {
         let read = read_log(path, &mut |name, text| {
             if let Err(e) = text.and_then(|text| read_text(text, reader)) {
-                note(format_args!("note: {name} cannot be read to its end: {e}"));
+                note(format_args!(
+                    "note: {name} could only be read in part ({e})"
+                ));
             }
             reader.end_of_log();
         });
@@ -80,7 +82,7 @@ impl<'a> PodLogs<'a> {
         };
         for log in find(cluster, args)? {
             match pods.read_one(&log, None, reader) {
-                Err(e) => note(format_args!("note: {log} cannot be read: {e}")),
+                Err(e) => note(format_args!("note: {log} cannot be read ({e})")),
                 Ok(()) if log.is_previous => {}
                 Ok(()) => pods.growing.push(log),
             }
@@ -118,7 +120,8 @@ impl<'a> PodLogs<'a> {
             return;
         }
         note(format_args!(
-            "note: waiting up to {} s for the operator to confirm that nothing has ended just now",
+            "note: waiting up to {} s for the operator to confirm that no address has just been \
+             released",
             NEXT_MARKER.as_secs()
         ));
         let deadline = self.clock.elapsed() + NEXT_MARKER;
@@ -143,7 +146,7 @@ fn find(cluster: &ClusterClient, args: &HistoryArgs) -> Result<Vec<PodLog>, Erro
         Ok(logs) => logs,
         Err(e) => {
             note(format_args!(
-                "note: the operator's pods cannot be listed, so their logs are not read: {e}"
+                "note: the operator's pods cannot be listed, so their logs were not read ({e})"
             ));
             return Ok(Vec::new());
         }
@@ -152,16 +155,16 @@ fn find(cluster: &ClusterClient, args: &HistoryArgs) -> Result<Vec<PodLog>, Erro
     let namespaces: BTreeSet<&str> = logs.iter().map(|log| log.namespace.as_str()).collect();
     if namespaces.len() > 1 {
         return Err(Error::Refused(format!(
-            "pods with the labels {} are in several namespaces ({}): name that of the operator with \
-             --operator-namespace",
+            "pods with the labels {} are in several namespaces ({}). Specify the operator's \
+             namespace with --operator-namespace",
             args.selector,
             Vec::from_iter(namespaces).join(", ")
         )));
     }
     if logs.is_empty() && args.logs.is_empty() {
         note(format_args!(
-            "note: no pod has the labels {}: give those of the operator with --selector, or its logs \
-             with --logs",
+            "note: no pod has the labels {}. Specify the operator's labels with --selector, or \
+             pass its logs with --logs",
             args.selector
         ));
     }

@@ -12,8 +12,9 @@ use crate::output::{Screen, TextTable, WIDE, text as column};
 /// Number of gaps that are listed.
 const GAPS: usize = 10;
 
-const NOT_USE: &str = "History records allocations, not use: a pod can stop before its address is \
-                       released, and can send from an address that is not its own.";
+const NOT_USE: &str = "The history shows allocations, not actual use. A pod can stop before its \
+                       address is released, and can send traffic from an address that is not its \
+                       own.";
 
 /// What was read, as far as it decides what helps against an unknown answer.
 #[derive(Clone, Copy)]
@@ -162,9 +163,10 @@ pub(super) fn answer(
     let mut text = screen.fold(&format!("{ip} at {}: {who}", shown(time)), 0);
     if let Answer::Candidates { .. } = answer {
         let why = if possible.iter().any(|span| span.tenancy.from.is_none()) {
-            "An allocation without a timestamp does not show when it began."
+            "An allocation has no timestamp, so its start time is unknown."
         } else {
-            "The time is too close to the start or the end of a tenancy to be sure."
+            "The owner is uncertain because the time is too close to the start or end of an \
+             allocation."
         };
         text += &screen.fold(why, 0);
     }
@@ -242,14 +244,14 @@ pub(super) fn list(
             Period::Since(Some(time)) => format!(" since {}", shown(time)),
             Period::Since(None) => String::new(),
         };
-        screen.fold(&format!("No tenancy of {target} is known{when}."), 0)
+        screen.fold(&format!("No allocation was found for {target}{when}."), 0)
     } else {
         table.render(screen)
     };
     text += "\n";
     if has_uncertain {
         text += &screen.fold(
-            "(?): it is not certain that this tenancy existed at that time.",
+            "(?) marks an allocation that may not have existed at that time.",
             0,
         );
     }
@@ -263,7 +265,7 @@ pub(super) fn list(
 fn gaps(history: &History, period: Period, screen: &Screen) -> String {
     let mut gaps = history.coverage.gaps();
     gaps.retain(|gap| period.is_affected_by(gap));
-    let mut text = screen.fold("Tenancies may be missing if they ended", 0);
+    let mut text = screen.fold("Allocations may be missing from this list if they ended", 0);
     for gap in gaps.iter().take(GAPS) {
         text += &screen.fold(&gap_text(gap), 2);
     }

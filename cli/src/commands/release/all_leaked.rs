@@ -65,10 +65,10 @@ pub(super) fn note_mass_departure(circumstances: &Circumstances) {
     let missing = circumstances.departed_together.len();
     if missing > 0 {
         note(format_args!(
-            "note: {missing} nodes are missing, which is most of those that own blocks, so \
-             --all-leaked keeps their addresses. If you have made sure that these machines are \
-             switched off for good, give the addresses as arguments instead; \
-             `ipamctl check --only departed -o name` lists them"
+            "note: {missing} nodes are missing, including most of the nodes that own blocks. This \
+             may be a mistake, so --all-leaked does not release their addresses. If you have \
+             verified that these machines are permanently shut down, pass the addresses as \
+             arguments instead. To list them, run `ipamctl check --only departed -o name`"
         ));
     }
 }
@@ -78,7 +78,7 @@ pub(super) fn warn_if_shortened(interval: Duration) {
     if interval < PROMISED_INTERVAL {
         note(format_args!(
             "warning: IPAMCTL_SECOND_READ_AFTER or --second-read-after shortens the wait from two \
-             minutes to {} s, which is meant only for tests",
+             minutes to {} s. Use this setting only in tests",
             interval.as_secs()
         ));
     }
@@ -96,10 +96,11 @@ pub(super) fn wait_for_second_read(
         return;
     }
     note(format_args!(
-        "note: waiting {} s to see whether {} leaked; until then, Ctrl-C cancels the release",
+        "note: waiting {} s to confirm that {} still leaked. Press Ctrl-C during the wait to \
+         cancel the release",
         rest.as_secs_f64().ceil(),
-        quantity(addresses, "address stays", "addresses stay"),
+        quantity(addresses, "address is", "addresses are"),
     ));
-    let _countdown = Countdown::new("until the second read", rest);
+    let _countdown = Countdown::new("until the leaks are checked again", rest);
     cluster.wait(pause(rest));
 }

@@ -44,8 +44,9 @@ pub(super) fn run(
     let blocks = of_deleted_nodes(&loaded.cache, loaded.active_opt_outs());
     if let Some(missing) = blocks.mass_departure() {
         note(format_args!(
-            "note: {missing} nodes are missing, which is most of those that own blocks, so \
-             --empty-blocks keeps their blocks. An operator releases them after its grace period"
+            "note: {missing} nodes are missing, including most of the nodes that own blocks. This \
+             may be a mistake, so --empty-blocks does not release their blocks. An operator in \
+             enforce mode releases the blocks after its grace period"
         ));
     }
     let mut results = Vec::new();

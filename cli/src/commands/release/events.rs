@@ -44,7 +44,7 @@ impl Events {
             let text = summary(user, &released);
             if let Some(why) = failure_to_send(cluster, node, &text) {
                 note(format_args!(
-                    "note: the release is not recorded in an Event: {why}"
+                    "note: could not record the release in an Event ({why})"
                 ));
                 self.has_failed = true;
             }

@@ -31,16 +31,17 @@ pub(super) fn read(cluster: ClusterClient) -> Result<Loaded, Error> {
     let mut loaded = Loaded::read(Source::connected(cluster), Read::ALL_UNCONFIRMED)?;
     if !loaded.pod_access.hidden.is_empty() {
         return Err(Error::Refused(
-            "refusing to release, because the pods of some namespaces are hidden from this user \
-             and may use any address. Run the command as a user who may list and get all pods"
+            "cannot release addresses, because you cannot see the pods in some namespaces and \
+             those pods could be using any address. Run the command as a user with permission to \
+             list and get all pods"
                 .into(),
         ));
     }
     let now = loaded.clock().known_time();
     if now.is_none() {
         note(
-            "note: the responses of the API server have no date, so addresses are kept if their \
-             release depends on the time",
+            "note: the API server's responses have no Date header, so addresses are not released \
+             if the decision depends on the current time",
         );
     }
     loaded.cache.set_time(now);

@@ -46,14 +46,14 @@ pub(super) fn leaked_in_all(
     let is_locked = information.value.ready == Some(false);
     if !is_locked {
         refuse_unless_forced(
-            "the datastore is not locked: run `ipamctl lock` first",
+            "the datastore is not locked. Run `ipamctl lock` first",
             force,
         )?;
     }
     let addresses = common_addresses(&reports, is_locked, results);
     let handles = common_handles(&reports, results);
     if addresses.is_empty() && handles.is_empty() && results.is_empty() {
-        note("note: nothing is listed as leaked by every report");
+        note("note: no address or handle is listed as leaked in every report");
     }
     Ok(Wanted { addresses, handles })
 }
@@ -86,8 +86,8 @@ fn require_current(
         |report: &Report| report.cluster_information_revision == information.revision.0;
     if !reports.iter().any(is_current) {
         return Err(Error::Refused(
-            "all reports are stale: the datastore was locked or unlocked, or Calico was changed, \
-             after they were written"
+            "all reports are out of date, because the datastore was locked or unlocked, or Calico \
+             was changed, after they were written. Write a new report"
                 .into(),
         ));
     }
@@ -96,7 +96,9 @@ fn require_current(
 
 fn refuse_unless_forced(why: &str, force: bool) -> Result<(), Error> {
     if !force {
-        return Err(Error::Refused(format!("{why} (--force accepts this)")));
+        return Err(Error::Refused(format!(
+            "{why} (add --force to continue anyway)"
+        )));
     }
     note(format_args!("warning: {why}"));
     Ok(())
@@ -171,8 +173,8 @@ fn common_addresses(
         .extend(unsure.map(|e| ReleaseResult::new(e.ip, ReleaseStatus::Refused, why.to_owned())));
     if wanted.iter().any(lacks_seq) {
         note(
-            "note: the report has no sequence numbers, like those of old versions of calicoctl, so \
-             an allocation is recognised by its handle",
+            "note: the report has no sequence numbers (old calicoctl versions omit them), so \
+             allocations are identified by their handles",
         );
     }
     wanted
@@ -200,7 +202,7 @@ fn common_handles(reports: &[Report], results: &mut Vec<ReleaseResult>) -> Vec<L
 fn note_disputed(number: usize, singular: &str, plural: &str) {
     if number > 0 {
         note(format_args!(
-            "note: keeping {} on which the reports differ",
+            "note: skipping {} on which the reports disagree",
             quantity(number, singular, plural)
         ));
     }

@@ -135,7 +135,7 @@ pub(super) fn text(rows: &[ReleaseResult], screen: &Screen) -> String {
     let count = |result: ReleaseStatus| rows.iter().filter(|row| row.result == result).count();
     let planned = count(ReleaseStatus::WouldRelease);
     let last = if planned > 0 {
-        format!("Dry run: {planned} would be released; nothing was written.\n")
+        format!("Dry run: {planned} would be released. Nothing was changed.\n")
     } else {
         let released = count(ReleaseStatus::Released);
         format!("Released: {released}. Kept: {}.\n", rows.len() - released)

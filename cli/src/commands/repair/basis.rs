@@ -50,13 +50,13 @@ impl Basis {
     /// # Errors
     /// `--wait` is too short.
     pub(super) fn wait(&self, args: &RepairArgs) -> Result<Duration, Error> {
-        let why = "the datastore is not locked, so an allocation that is just being made looks \
-                   like an inconsistency";
+        let why = "the datastore is not locked, so an allocation in progress can look like an \
+                   inconsistency";
         let wait = if self.lock.is_some() || args.wait >= UNLOCKED_WAIT {
             args.wait
         } else if args.wait == DEFAULT_WAIT && !args.given.has("wait") {
             note(format_args!(
-                "note: {why}: the objects are checked again after 15 minutes, and repaired then"
+                "note: {why}. The objects will be checked again in 15 minutes and then repaired"
             ));
             UNLOCKED_WAIT
         } else if args.force {
@@ -64,7 +64,7 @@ impl Basis {
             args.wait
         } else {
             return Err(Error::Refused(format!(
-                "{why}: --wait must be at least 15m (--force accepts less)"
+                "{why}. Set --wait to at least 15m, or add --force"
             )));
         };
         Ok(wait.to_std().unwrap_or_default())
@@ -76,7 +76,7 @@ impl Basis {
     /// They cannot be read, or the datastore is no longer the one of the first audit.
     pub(super) fn read_again(&self, loaded: Loaded, args: &RepairArgs) -> Result<Loaded, Error> {
         let changed = |what: &str| {
-            let why = format!("{what} in the meantime: run the command again");
+            let why = format!("{what} between the two checks. Run the command again");
             Err(Error::Refused(why))
         };
         let cluster = loaded.cluster.ok_or(Error::NoKubeconfig)?;

@@ -214,7 +214,7 @@ fn unallocated_text(a: &AddressAssignment) -> String {
         one_line(&users)
     );
     if a.remedy.is_some() {
-        out += "IPAM may give it to another pod.\n";
+        out += "IPAM may assign it to another pod.\n";
     }
     out
 }

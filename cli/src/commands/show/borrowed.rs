@@ -124,8 +124,8 @@ pub(super) fn text(borrowed: &Borrowed, screen: &Screen) -> String {
             "Note: {} borrowed.",
             quantity(
                 borrowed.without_node,
-                "allocation names no node, so it is unknown whether it is",
-                "allocations name no node, so it is unknown whether they are"
+                "allocation records no node, so it is unknown whether it is",
+                "allocations record no node, so it is unknown whether they are"
             )
         );
         out.push('\n');

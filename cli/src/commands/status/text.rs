@@ -10,13 +10,14 @@ use crate::operator_state::{AuditRecord, Reported};
 use crate::output::{Screen, TextTable, text as column};
 use crate::steps::{problem_text, steps_text};
 
-const NO_POD_RUNS: &str = "No pod of the operator runs, so it releases no address.";
+const NO_POD_RUNS: &str = "No operator pod is running, so the operator is not releasing addresses.";
 
 /// Text if all replicas are standbys.
-const NO_LEADER: &str = "No replica is the leader, so no address is released.";
+const NO_LEADER: &str = "No replica is the leader, so the operator is not releasing addresses.";
 
-const SEVERAL: &str = "Several namespaces have pods with the labels of the operator, which anybody \
-                       can give to a pod. Each part below is what those pods say themselves.";
+const SEVERAL: &str = "Several namespaces contain pods with the operator's labels. Anyone can add \
+                       these labels to a pod, and the sections below show what each pod reports \
+                       without verifying it.";
 
 /// Formats the replicas of each namespace on their own, so that none can speak for another.
 pub(super) fn all(namespaces: &[&[Replica]], target: &Target, screen: &Screen) -> String {
@@ -47,11 +48,11 @@ fn verdict(replicas: &[Replica], target: &Target, screen: &Screen) -> String {
         let describe = Command::kubectl("describe pod -n").value(namespace);
         let steps = [
             Step::run(
-                "see whether its pods wait for an address",
+                "check whether the operator's pods are waiting for an IP address",
                 Command::ipamctl("doctor"),
             ),
             Step::run(
-                "for any other cause, read the events of a pod",
+                "if they are not, look for the cause in the pod's Events",
                 describe.value(name),
             ),
         ];
@@ -60,7 +61,7 @@ fn verdict(replicas: &[Replica], target: &Target, screen: &Screen) -> String {
     let mut leaders = replicas.iter().filter(|replica| replica.is_leader());
     let Some(diagnosis) = leaders.find_map(|leader| leader.reported.as_ref()?.diagnosis.as_ref())
     else {
-        return format!("For a verdict on pools and pods, run `{doctor}`.\n");
+        return format!("To check pools and pods, run `{doctor}`.\n");
     };
     let mut text = screen.fold(&diagnosis.headline(), 0);
     // The problems of the operator follow below the table.
@@ -71,7 +72,7 @@ fn verdict(replicas: &[Replica], target: &Target, screen: &Screen) -> String {
     }
     // For the problems of the operator, `doctor` refers to this command.
     if worst.is_some() || diagnosis.verdict == ClusterVerdict::Incomplete {
-        text += &format!("To check everything now and see what to do, run `{doctor}`.\n");
+        text += &format!("For a full, up-to-date check with suggested steps, run `{doctor}`.\n");
     }
     text
 }
@@ -136,18 +137,18 @@ fn details(name: &str, status: &Reported) -> Vec<String> {
         status
             .unready
             .iter()
-            .map(|why| format!("{name}: not ready: {why}")),
+            .map(|why| format!("{name} is not ready: {why}")),
     );
     for bad in status.bad_conditions() {
         lines.push(format!(
-            "{name}: {} is {} since {}: {}",
+            "Condition {} on {name} has been {} since {}: {}",
             bad.name, bad.status, bad.since, bad.message
         ));
     }
     if status.leader
         && let Some(caveat) = status.caveat()
     {
-        lines.push(format!("{name}: note: {caveat}"));
+        lines.push(format!("Note from {name}: {caveat}"));
     }
     lines
 }
@@ -155,11 +156,13 @@ fn details(name: &str, status: &Reported) -> Vec<String> {
 /// Describes the last pass of the leader, and when it is going to act.
 fn passes(status: &Reported) -> String {
     let last = match &status.last_pass {
-        None => "The leader has not finished a pass yet.".into(),
-        Some(last) => format!("The leader finished its last pass at {last}."),
+        None => "The leader has not finished a reconciliation yet.".into(),
+        Some(last) => format!("The leader finished its last reconciliation at {last}."),
     };
     let next = match &status.next_due {
-        _ if status.is_audit_mode() => "In audit mode, it releases nothing.".into(),
+        _ if status.is_audit_mode() => {
+            "The operator is in audit mode and does not release addresses.".into()
+        }
         None => "No action is due.".into(),
         Some(next) => format!("The next action is due at {next}."),
     };
@@ -176,17 +179,17 @@ fn audit_record(record: &AuditRecord) -> String {
     } = record;
     let addresses = quantity(*decisions, "address", "addresses");
     let conclusion = if *contradicted > 0 {
-        " Enforce mode is not safe until you know why. Search the operator's log for \
-         \"audit decision contradicted\"."
+        " Enforce mode is not safe until you know why an address in use was classified as leaked. \
+         Search the operator's log for \"audit decision contradicted\"."
     } else if *decisions == 0 {
-        " Without any decision, this does not show whether enforce mode is safe."
+        " There are no decisions yet that show whether enforce mode is safe."
     } else {
         ""
     };
     format!(
-        "In audit mode since {since}, the leader would have released {addresses}. Something else \
-         has released {released_elsewhere} of them, and {contradicted} turned out to be in \
-         use.{conclusion}"
+        "The leader has been in audit mode since {since} and would have released {addresses}. Of \
+         these, {released_elsewhere} ended up being released by something else, and {contradicted} \
+         turned out to be in use.{conclusion}"
     )
 }
 
@@ -196,17 +199,21 @@ fn permit(counted: Counted, replica: &Replica, target: &Target, screen: &Screen)
     let total = quantity(counted.total, "address", "addresses");
     let earlier = match counted.released {
         0 => String::new(),
-        released => format!(", after {released} within its window"),
+        released => format!(
+            " The operator has already released {released} within the circuit breaker's time \
+             window."
+        ),
     };
     let question = format!(
-        "The circuit breaker holds back the release of {due} of {total}{earlier}. If the releases \
-         are correct, permit them {PROPOSAL}:"
+        "The circuit breaker is blocking the release of {due} of {total}.{earlier} If these are \
+         real leaks, permit their release {PROPOSAL}:"
     );
     let values = proposed_values(due, SystemClock.now());
     let mut text = format!("{}  {values}\n", screen.fold(&question, 0));
     if let (Some(release), Some(namespace)) = (&replica.helm_release, replica.namespace()) {
         let upgrade = ipam_diagnosis::changes::permit(release, namespace, &values);
-        let how = "If this Helm release is yours, run this with its version of the chart as CHART:";
+        let how = "If you manage this Helm release, replace CHART with the installed version of \
+                   the chart and run:";
         text += &format!("{}  {}\n", screen.fold(how, 0), upgrade.line(target));
     }
     text

@@ -116,7 +116,7 @@ impl Health {
     pub fn of_leader(unready: Option<&str>, conditions: &[Condition]) -> Self {
         let stops = |c: &&Condition| matches!(&*c.name, "IPAMConfigValid" | "WritesPermitted");
         match (unready, conditions.iter().find(stops)) {
-            (Some(why), _) => Self::Stopped(format!("its leader is not ready: {why}")),
+            (Some(why), _) => Self::Stopped(format!("its leader is not ready ({why})")),
             (None, Some(condition)) => Self::Stopped(condition.message.clone()),
             (None, None) => Self::Working,
         }

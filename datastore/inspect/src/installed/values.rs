@@ -19,10 +19,10 @@ const ADMIN_PORT: u16 = 9095;
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UnknownValue {
     /// The operator refuses the value, and may still run with an earlier one.
-    #[error("its configuration is invalid: {0} is {1:?}")]
+    #[error("its configuration is invalid ({0} is {1:?})")]
     Invalid(&'static str, String),
     /// A variable from a Secret or ConfigMap may set the key.
-    #[error("a variable that cannot be read may set its {0}")]
+    #[error("its {0} may be set by an environment variable that cannot be read")]
     Hidden(&'static str),
 }
 

@@ -114,12 +114,15 @@ fn describe(cache: &Inventory, entry: Unmatched<'_>, kept: &Kept) -> Option<Keep
     let what = kept.text();
     let effect = match &what {
         Some(what) if kept.is_guessed => format!(
-            "and its CIDR is unknown, so it keeps everything outside of the pools: {what}; if \
-             these are not of that pool, correct the entry, and their leaks are released"
+            "and its CIDR is unknown, so the entry protects everything outside the pools, which is \
+             {what}. If these do not belong to that pool, correct the entry so that their leaks \
+             can be released"
         ),
-        Some(what) => format!("but keeps {what}; without the entry, leaks there are released"),
+        Some(what) => format!(
+            "but still protects {what}. If you remove the entry, leaks there can be released"
+        ),
         None if has_undecodable_block(cache) => {
-            "but may keep addresses of a block that cannot be decoded".into()
+            "but may protect addresses in a block that cannot be decoded".into()
         }
         None => return None,
     };

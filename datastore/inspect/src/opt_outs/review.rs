@@ -55,7 +55,7 @@ impl Unmatched<'_> {
         let label = self.label();
         let text = match self {
             Self::Name(kind, _) => format!("{label} matches no existing {}", kind.as_str()),
-            Self::Cidr(_) => format!("{label} is outside of all pools"),
+            Self::Cidr(_) => format!("{label} is outside all pools"),
         };
         OptOutWarning { object: None, text }
     }
@@ -130,7 +130,7 @@ impl OptOutReview {
             let named = objects.iter().take(NAMED);
             warnings.extend(named.map(|(name, keys)| stray(*kind, name, keys)));
             if objects.len() > NAMED {
-                let text = format!("further {kind} have labels or annotations without effect");
+                let text = format!("more {kind} have labels or annotations that have no effect");
                 warnings.push(OptOutWarning { object: None, text });
             }
         }
@@ -147,8 +147,8 @@ fn stray(kind: ResourceKind, name: &str, keys: &[StrayKey]) -> OptOutWarning {
     OptOutWarning {
         object: Some((kind, name.into())),
         text: format!(
-            "{} {name} has the {}, without effect: to keep addresses, set the annotation \
-             {DO_NOT_RELEASE}{place}",
+            "{} {name} has the {}, but this has no effect. To protect addresses from release, set \
+             the annotation {DO_NOT_RELEASE}{place}",
             kind.as_str(),
             keys.join(" and the ")
         ),

@@ -42,8 +42,11 @@ fn effects_of_namespace(cache: &Inventory) -> OptOutEffects {
 #[test]
 fn an_entry_names_the_first_three_addresses_that_it_keeps() {
     for (count, want) in [
-        (3, "keeps 3 addresses (10.0.0.0, 10.0.0.1, 10.0.0.2);"),
-        (4, "keeps 4 addresses (10.0.0.0, 10.0.0.1, 10.0.0.2, ...);"),
+        (3, "protects 3 addresses (10.0.0.0, 10.0.0.1, 10.0.0.2)."),
+        (
+            4,
+            "protects 4 addresses (10.0.0.0, 10.0.0.1, 10.0.0.2, ...).",
+        ),
     ] {
         let effects = effects_of_namespace(&cache(&[], &vec![of_pod("p"); count]));
         let notes = String::from_iter(effects.notes());
