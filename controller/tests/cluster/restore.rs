@@ -374,8 +374,9 @@ fn commands_of_runbook() -> Vec<&'static str> {
         .split_once("\n## After a restore of etcd\n")
         .expect("a runbook");
     let (_, steps) = runbook.split_once("\n1. ").expect("a first step");
-    let quoted = steps.split('`').skip(1).step_by(2);
-    let mut commands = Vec::from_iter(quoted.filter_map(|text| text.strip_prefix("ipamctl ")));
+    // A command is either a line of a code block, or a code span.
+    let pieces = steps.split(['\n', '`']).map(str::trim);
+    let mut commands = Vec::from_iter(pieces.filter_map(|text| text.strip_prefix("ipamctl ")));
     let unlock = commands.iter().position(|command| *command == "unlock");
     commands.truncate(unlock.expect("the runbook unlocks") + 1);
     commands
@@ -409,7 +410,10 @@ async fn until_refused(cluster: &TestCluster, name: &str) {
 async fn the_lock_of_the_runbook_keeps_a_returning_pod_off_addresses_in_use() {
     let _alone = ALONE.lock().await;
     let mut cluster = start(ApiGroup::V1).await;
-    assert_eq!(commands_of_runbook(), ["lock", "doctor", "adopt", "unlock"]);
+    // The runbook repeats `adopt` for nodes that report late, and `doctor` for the addresses that
+    // `adopt` refuses. This cluster has neither.
+    let steps = ["lock", "doctor", "adopt", "adopt", "doctor", "unlock"];
+    assert_eq!(commands_of_runbook(), steps);
 
     let before = restore_with_returning_pod(&mut cluster, "locked").await;
     let (code, text) = ipamctl(&cluster, &["lock"]).await;

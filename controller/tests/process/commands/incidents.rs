@@ -6,6 +6,7 @@ use std::path::Path;
 
 use ipam::{AutoAssign, Ipam, Outcome, Release, SystemClock, Use};
 use ipam_client::KubeStore;
+use ipam_monitoring::rules::ALERTS;
 use ipam_objects::ApiGroup;
 
 use super::{SET_VALUE, Shell, blocks, repo, start_cluster};
@@ -130,6 +131,20 @@ async fn documented_pause_ends_releases_and_keeps_the_installed_chart() {
     let shell = Shell::new(&plane);
     let followed = tokio::task::spawn_blocking(move || follow_the_pause(&shell));
     followed.await.expect("done");
+}
+
+#[test]
+fn every_alert_runbook_has_meaning_impact_diagnosis_and_fix() {
+    let labels = ["**Meaning.**", "**Impact.**", "**Diagnosis.**", "**Fix.**"];
+    let text = std::fs::read_to_string(repo(RUNBOOKS)).expect("found");
+    for alert in ALERTS {
+        let mut sections = text.split("\n## ");
+        let section = sections.find(|section| section.lines().next() == Some(alert.name));
+        let paragraphs = section.expect("a runbook").split("\n\n");
+        let first_words = paragraphs.filter_map(|paragraph| paragraph.split(' ').next());
+        let found = Vec::from_iter(first_words.filter(|word| labels.contains(word)));
+        assert_eq!(found, labels, "{}", alert.name);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
