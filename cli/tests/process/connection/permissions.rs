@@ -1,11 +1,10 @@
-//! The commands run with exactly the roles that the manual shows.
+//! The commands run with exactly the roles that the manual links.
 
 use std::time::Duration;
 
 use clap::CommandFactory as _;
 use ipam_objects::ApiGroup;
 use ipam_tests::control_plane::{ControlPlane, create};
-use ipam_tests::golden::golden_tables;
 use ipamctl::command_line::Cli;
 use serde_json::json;
 use tokio::time::interval;
@@ -60,15 +59,19 @@ fn every_command_is_tried() {
 }
 
 #[test]
-fn the_manual_shows_the_files() {
-    let block = |path| {
-        let text = std::fs::read_to_string(repo(path)).expect("found");
-        (path, format!("```yaml\n{text}```\n"))
-    };
-    golden_tables(
-        "docs/reference/roles.md",
-        &[ROLES, OPERATOR_ROLE].map(block),
-    );
+fn the_manual_links_each_role_to_its_file() {
+    let read = |path: &str| std::fs::read_to_string(repo(path)).expect("found");
+    let manual = read("docs/security.md");
+    let mut roles = 0;
+    for path in [ROLES, OPERATOR_ROLE] {
+        let file = read(path);
+        for role in file.lines().filter_map(|l| l.strip_prefix("  name: ")) {
+            let link = format!("[`{role}`](../{path})");
+            assert!(manual.contains(&link), "{link}");
+            roles += 1;
+        }
+    }
+    assert_eq!(roles, 3);
 }
 
 /// Creates a service account with these roles, and returns its kubeconfig. The last role must be
