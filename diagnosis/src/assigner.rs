@@ -7,8 +7,9 @@ pub(crate) fn problem(facts: &Facts<'_>) -> Option<Problem> {
     if facts.scope.assigner().is_some() {
         return None;
     }
-    let cause = "it is uncertain who assigns the addresses of pods";
-    let danger = "in that case, a new pod may get the address of a running one";
+    let cause = "it is unclear whether Calico IPAM assigns pod addresses in this cluster";
+    let danger =
+        "if Calico IPAM assigns pod addresses, a new pod may get the address of a running pod";
     let mut evidence = Vec::from_iter(facts.scope.describe(facts.cache));
     if !facts.scope.may_use_etcd() {
         evidence.push(danger.into());
@@ -30,25 +31,33 @@ pub(crate) fn problem(facts: &Facts<'_>) -> Option<Problem> {
 /// Returns one step for each answer.
 pub(crate) fn steps(facts: &Facts<'_>) -> Vec<Step> {
     if facts.scope.may_use_etcd() {
-        return vec![Step::say("use `calicoctl ipam check`, which can read etcd")];
+        return vec![Step::say(
+            "check IPAM with `calicoctl ipam check`, which can read Calico's data from etcd",
+        )];
     }
     let (if_calico, if_other) = if facts.scope.is_statement_contradicted() {
         (
-            "stop stating `other`, also in `datastore.assignedBy` of an operator, and check again",
-            "check again once the pods that still have an allocation have ended",
+            "if Calico IPAM assigns the addresses, stop setting `--assigned-by` and the operator's \
+             `datastore.assignedBy` to `other`, and check again",
+            "if another IPAM plugin assigns the addresses, check again after the pods that still \
+             have a Calico allocation have terminated",
         )
     } else {
         (
-            "see how to protect the addresses, before any pod is restarted",
-            "state that in every run, and for an operator with `datastore.assignedBy: other`",
+            "if Calico IPAM assigns the addresses, see how to protect them before you restart any \
+             pod",
+            "if another IPAM plugin assigns the addresses, pass `--assigned-by other` on every \
+             run, and set the operator's `datastore.assignedBy` to `other`",
         )
     };
     let of_calico = Step::run(if_calico, Command::ipamctl("doctor --assigned-by calico"));
     let of_other = Step::run(if_other, Command::ipamctl("doctor --assigned-by other"));
     vec![
         of_calico.after_checking(
-            "the first file in /etc/cni/net.d on a node has the IPAM type calico-ipam",
+            "the first file in /etc/cni/net.d on a node specifies the IPAM type calico-ipam",
         ),
-        of_other.after_checking("that file has another type instead, such as host-local"),
+        of_other.after_checking(
+            "the first file in /etc/cni/net.d specifies another IPAM type, such as host-local",
+        ),
     ]
 }

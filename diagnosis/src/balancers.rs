@@ -82,7 +82,8 @@ impl<'a> Balancers<'a> {
     /// Says if Services that were not read may wait.
     pub(crate) fn gap(&self) -> Option<Gap> {
         let full = self.shortages.keys().next()?.are_full();
-        let why = format!("{full}, and Services that were not read may wait for an address");
+        let why =
+            format!("{full}, and Services that could not be read may be waiting for an address");
         (self.facts.cache.services().trust != Trust::Full).then(|| Gap::new(Area::Pools, why))
     }
 
@@ -97,7 +98,7 @@ impl<'a> Balancers<'a> {
 impl Shortage<'_> {
     fn problem(&self, facts: &Facts<'_>, key: &Key) -> Problem {
         let problem = if self.services.is_empty() {
-            let cause = "the next load balancer gets no address";
+            let cause = "the next LoadBalancer Service will not get an address";
             Problem {
                 needs_person: false,
                 affected: Affected::of(&key.pools),
@@ -105,7 +106,7 @@ impl Shortage<'_> {
             }
         } else {
             let have = quantity(self.services.len(), "Service has", "Services have");
-            let cause = format!("{have} no load-balancer address");
+            let cause = format!("{have} no load balancer address");
             Problem {
                 affected: Affected::of(&self.services),
                 ..Problem::new(KIND, Area::Pools, Severity::Outage, cause)
@@ -124,11 +125,15 @@ impl Shortage<'_> {
         let pool = NewPool::like(&trial, key.family, &key.pools)
             .for_nodes(std::iter::empty(), self.services.len() as u128);
         let naming = format!(
-            "add {} to the annotation projectcalico.org/ipv{}pools of the Services that have it",
+            "if a Service has the annotation projectcalico.org/ipv{1}pools, add pool {0} to that \
+             annotation",
             pool.name,
             key.family.number()
         );
-        let mut steps = trial.advise(Change::AddPool(pool), "gives further load balancers room");
+        let mut steps = trial.advise(
+            Change::AddPool(pool),
+            "provides addresses for more LoadBalancer Services",
+        );
         if self.is_named {
             steps.push(Step::say(naming));
         }

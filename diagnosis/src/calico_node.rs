@@ -6,7 +6,7 @@ use crate::step::first_steps;
 use crate::{Command, Facts, Step, changes};
 
 /// What a person must know before a restart.
-const INTERRUPTION: &str = "you can accept a brief interruption of the traffic of pods";
+const INTERRUPTION: &str = "a brief interruption of pod traffic is acceptable";
 
 /// The DaemonSet of the Linux nodes.
 pub(crate) struct DaemonSet {
@@ -58,7 +58,7 @@ pub(crate) fn restart_calico<'n>(
             .into_iter()
             .map(|node| {
                 Step::run(
-                    format!("restart calico-node on {node}"),
+                    format!("restart calico-node on node {node}"),
                     changes::restart_calico_node(node),
                 )
                 .after_checking(INTERRUPTION)

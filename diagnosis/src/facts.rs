@@ -107,13 +107,16 @@ impl<'a> Facts<'a> {
     pub(crate) fn all_gaps(&self, forecast: &Forecast<'_>) -> Vec<Gap> {
         let mut gaps = self.gaps.to_vec();
         if self.findings.is_none() {
-            gaps.push(Gap::new(Area::Conflicts, "there has been no audit yet"));
+            gaps.push(Gap::new(
+                Area::Conflicts,
+                "no consistency check has run yet",
+            ));
         }
         if let count @ 1.. = forecast.uncertain() {
             let addresses = quantity(count, "address", "addresses");
             gaps.push(Gap::new(
                 Area::Leaks,
-                format!("{addresses} with an uncertain owner"),
+                format!("the owner of {addresses} could not be verified"),
             ));
         }
         if self.config.is_none() {
@@ -123,7 +126,7 @@ impl<'a> Facts<'a> {
         if *self.lock == Lock::Unknown {
             gaps.push(Gap::new(
                 Area::Lock,
-                "there is no usable ClusterInformation",
+                "the ClusterInformation object is missing or unusable",
             ));
         }
         gaps.extend(self.operator.gap());

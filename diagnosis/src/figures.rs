@@ -78,7 +78,7 @@ impl<'a> Figures<'a> {
     fn pools(&self) -> Figure {
         let facts = self.facts;
         if facts.scope.assigner().is_none() {
-            return Figure::bad("it is uncertain whether pods get their addresses from them");
+            return Figure::bad("it is unclear whether pods use Calico's pools");
         }
         if let Some(other) = facts.scope.of_cluster() {
             return Figure::fine(format!("pods get their addresses from {}", other.name()));
@@ -92,7 +92,7 @@ impl<'a> Figures<'a> {
         let counts = pools.map(|(name, pool, _)| (name, tracker.pool_counts(pool)));
         let fill = |counts: &Counts| counts.fill().unwrap_or_default();
         let Some((name, counts)) = counts.max_by(|a, b| fill(&a.1).total_cmp(&fill(&b.1))) else {
-            return Figure::bad("none is enabled");
+            return Figure::bad("no pool is enabled");
         };
         let usage = Usage {
             reserved: counts.reserved,
@@ -100,7 +100,7 @@ impl<'a> Figures<'a> {
             usable: counts.usable(),
         };
         let free = format!(
-            "{} of {} free",
+            "{} of {} addresses free",
             readable(usage.free),
             readable(usage.usable)
         );
@@ -136,10 +136,18 @@ impl<'a> Figures<'a> {
                 quantity(twice, "address", "addresses")
             ));
         }
-        if let bare @ 1.. = count(&[FindingKind::UsedUnallocated, FindingKind::UsedByOther]) {
-            parts.push(format!(
-                "{} unprotected",
-                quantity(bare, "address", "addresses")
+        if let free @ 1.. = count(&[FindingKind::UsedUnallocated]) {
+            parts.push(quantity(
+                free,
+                "address in use counts as free",
+                "addresses in use count as free",
+            ));
+        }
+        if let foreign @ 1.. = count(&[FindingKind::UsedByOther]) {
+            parts.push(quantity(
+                foreign,
+                "address in use is allocated to another owner",
+                "addresses in use are allocated to another owner",
             ));
         }
         if parts.is_empty() {
@@ -159,11 +167,11 @@ impl<'a> Figures<'a> {
             with(Fate::Released),
             with(Fate::NodeNotReady) + with(Fate::Kept),
         ) {
-            (0, 0) => all,
-            (released, 0) => format!("{all}; the operator will release {released}"),
-            (0, kept) => format!("{all}; {kept} must be kept"),
+            (0, 0) => format!("{all} leaked"),
+            (released, 0) => format!("{all} leaked; the operator will release {released}"),
+            (0, kept) => format!("{all} leaked; {kept} must not be released"),
             (released, kept) => {
-                format!("{all}; the operator will release {released}, and keep {kept}")
+                format!("{all} leaked; the operator will release {released} and keep {kept}")
             }
         };
         Some(Figure::bad(text))
@@ -173,10 +181,10 @@ impl<'a> Figures<'a> {
         let all = quantity(self.facts.cache.live_nodes().count(), "node", "nodes");
         let mut parts = Vec::new();
         if let full @ 1.. = self.full_nodes {
-            parts.push(format!("{full} without room"));
+            parts.push(format!("{full} with no address left for a new pod"));
         }
         if let low @ 1.. = self.low_nodes {
-            parts.push(format!("{low} low on room"));
+            parts.push(format!("{low} running out of addresses"));
         }
         Figure::fine(all).with_bad(&parts)
     }
@@ -196,7 +204,7 @@ fn with_faults(figures: Option<String>, area: Area, problems: &[Problem]) -> Str
     }
     if faults.len() > FAULTS {
         faults.truncate(FAULTS);
-        faults.push("and more");
+        faults.push("and other problems");
     }
     if has_figures || faults.is_empty() {
         faults.insert(0, figures.as_deref().unwrap_or(NONE));

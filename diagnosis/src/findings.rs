@@ -138,8 +138,8 @@ impl<'a> Remedies<'a> {
         });
         let mut evidence: Vec<_> = quoted.iter().take(QUOTED).map(quote).collect();
         if matches!(cause, Cause::NodeNetwork { .. } | Cause::NodeBlock) {
-            let nat =
-                "traffic to the nodes' network gets no NAT until another pool replaces this one";
+            let nat = "until you replace this pool, traffic from pods to the node network is not \
+                source-NATed";
             evidence.insert(1, nat.into());
         }
         Some(Problem {

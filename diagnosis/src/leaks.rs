@@ -26,6 +26,7 @@ use ipam_objects::update::ControllerSettings;
 
 use self::calico::CalicoController;
 use self::young::Young;
+use crate::step::capitalized;
 use crate::{
     Breaker, Command, Health, Lock, OperatorPresence, OperatorState, ReleaseGuard, Step, Target,
     changes,
@@ -268,8 +269,9 @@ impl<'a> Forecast<'a> {
     /// Returns what a person must make sure of before overriding the circuit breaker.
     fn breaker_condition(&self, counted: Counted) -> String {
         format!(
-            "the pods are really gone, and not just missing after a restore: {}",
-            why_breaker_holds(counted, self.operator)
+            "the pods that owned these addresses no longer exist. If etcd was restored, do not \
+             release the addresses, because those pods may still be running. {}",
+            capitalized(&why_breaker_holds(counted, self.operator))
         )
     }
 
@@ -298,7 +300,11 @@ impl<'a> Forecast<'a> {
 
     /// Does the same with this command, such as [`Self::release_all`] with filters.
     pub fn steps_with(&self, fate: Fate, leaks: &[&Leak], command: &Command) -> Vec<Step> {
-        let them = if leaks.len() == 1 { "it" } else { "them" };
+        let them = if leaks.len() == 1 {
+            "the leaked address"
+        } else {
+            "the leaked addresses"
+        };
         let release_step = |text: String| self.release_of(text, leaks, command.clone());
         let release = |remark: &str| vec![release_step(format!("release {them}{remark}"))];
         let mut steps = match fate {
@@ -306,26 +312,28 @@ impl<'a> Forecast<'a> {
             Fate::Calico => release(" if you cannot wait"),
             Fate::NodeNotReady => unready::steps(&self.unready_nodes(leaks)),
             Fate::Kept => vec![Step::run(
-                "see what keeps each of them",
+                "see what prevents each release",
                 Command::ipamctl("check --only leaked --limit 0 -o wide"),
             )],
             Fate::MassDeparture => vec![self.release_of_departed(leaks, command)],
             // A permit covers all leaks, so it is no step for a selection of them.
-            Fate::Breaker if *command != Self::release_all() => {
-                release(". To let the operator release all leaks instead, run `ipamctl doctor`")
-            }
+            Fate::Breaker if *command != Self::release_all() => release(
+                ". To let the operator release all leaks instead, run `ipamctl doctor` for the \
+                 steps",
+            ),
             Fate::Breaker => match self.permit() {
                 Some(permit) => {
-                    let text = format!("if you cannot set chart values, release {them} yourself");
+                    let text =
+                        format!("if you cannot change the Helm values, release {them} manually");
                     vec![permit, release_step(text)]
                 }
                 None => release(""),
             },
-            Fate::UnknownOperatorBreaker => {
-                release(". Or let the operator do it, with a permit in `brake.allow`")
-            }
+            Fate::UnknownOperatorBreaker => release(
+                ". Alternatively, set `brake.allow` to permit the operator to release all leaks",
+            ),
             Fate::Audit if self.breaker.is_none() => {
-                release(". The operator does that only with `mode: enforce`")
+                release(". The operator releases leaks automatically only with `mode: enforce`")
             }
             _ => release(""),
         };
@@ -343,15 +351,16 @@ impl<'a> Forecast<'a> {
 
     /// Returns the step for leaks of a mass departure, which only a list of addresses releases.
     fn release_of_departed(&self, leaks: &[&Leak], command: &Command) -> Step {
-        let are_gone = "the machines are gone, and not only their Node objects";
+        let are_gone = "the machines no longer exist. Pods can keep running after their Node \
+            object is deleted";
         if command.argv.starts_with(&Self::release_all().argv) {
             let list = Step::run(
-                "list the addresses, and pass them to the command `release`",
+                "list the addresses, and then pass them to the `release` command",
                 Command::ipamctl("check --only departed -o name"),
             );
             return self.guard.before_release(list.after_checking(are_gone));
         }
-        let text = "release what the deleted node has left";
+        let text = "release the addresses that the deleted node left behind";
         let release = self.release_of(text, leaks, command.clone());
         if release.command.is_some() {
             release.after_checking(are_gone)
@@ -367,11 +376,11 @@ impl<'a> Forecast<'a> {
         names.map(String::as_str).collect()
     }
 
-    /// Returns the fate and the steps as one clause.
+    /// Returns the fate and the steps as one text.
     pub fn advice(&self, fate: Fate, target: &Target) -> String {
         match Step::joined(&self.steps(fate), target).as_str() {
             "" => fate.reason().into(),
-            steps => format!("{}; {steps}", fate.reason()),
+            steps => format!("{}. {}", fate.reason(), capitalized(steps)),
         }
     }
 }
@@ -474,13 +483,15 @@ fn why_breaker_holds(counted: Counted, operator: &OperatorPresence) -> String {
     if !counted.trips(&limit) {
         return "the circuit breaker is still engaged".into();
     }
+    let appear = if due == 1 { "appears" } else { "appear" };
+    let leaked = format!("{due} of {total} addresses {appear} to be leaked");
     if released == 0 {
-        return format!("{due} of {total} addresses look leaked, which is unusual");
+        return format!("{leaked}, which is unusually many");
     }
     let minutes = limit.window.num_minutes().max(1);
     format!(
-        "the circuit breaker counts {due} of {total} addresses, and {released} that the operator \
-         has released in the last {minutes} min"
+        "{leaked}, and the operator has already released {released} in the last {minutes} min. The \
+         total is unusually high"
     )
 }
 

@@ -102,7 +102,7 @@ pub fn diagnose_with(facts: &Facts<'_>, forecast: &Forecast<'_>) -> Diagnosis {
         findings = symptoms::unexplained(facts, &shortages, &waiting);
     } else {
         let areas = [Area::Pools, Area::Pods, Area::Nodes];
-        gaps.extend(areas.map(|area| Gap::new(area, "the room of the nodes is unknown")));
+        gaps.extend(areas.map(|area| Gap::new(area, "the IP capacity of the nodes is unknown")));
         problems.extend(unlocking::problem(facts));
     }
     let balancers = Balancers::survey(facts);
@@ -132,7 +132,8 @@ pub fn diagnose_with(facts: &Facts<'_>, forecast: &Forecast<'_>) -> Diagnosis {
 fn unusual_config(facts: &Facts<'_>) -> Option<Problem> {
     let config = facts.config?;
     let cause = "maxBlocksPerHost is set without strictAffinity";
-    let step = "do nothing: Calico assigns under it, although no client would write it";
+    let step = "no action is needed. Calico's tools do not allow this combination, but Calico \
+        still assigns addresses with it";
     (config.validate().is_err() && config.validate_stored().is_ok()).then(|| Problem {
         needs_person: false,
         steps: vec![Step::say(step)],

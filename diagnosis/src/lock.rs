@@ -34,19 +34,19 @@ impl Unlock {
     pub fn step(self) -> Step {
         match self {
             Self::Safe => Step::run("unlock the datastore", changes::unlock())
-                .after_checking("whoever has locked it has finished"),
+                .after_checking("whoever locked the datastore has finished their work"),
             Self::Unsure => Step::run(
                 format!(
-                    "find out who has locked it, and do not lift a lock of Calico's migration to \
-                     projectcalico.org/v3 ({})",
+                    "find out who locked the datastore. Do not unlock it if the lock belongs to \
+                     Calico's migration to native v3 CRDs (see {})",
                     runbooks::MIGRATION
                 ),
                 Command::kubectl("get datastoremigrations"),
             ),
             Self::Never => Step::say(
-                "use --api-group projectcalico.org/v3: Calico's migration leaves \
-                 crd.projectcalico.org/v1 locked on purpose, because nodes could otherwise assign \
-                 an address twice",
+                "use --api-group projectcalico.org/v3. Calico's migration deliberately leaves the \
+                 crd.projectcalico.org/v1 API locked, because nodes could otherwise assign an \
+                 address twice",
             ),
         }
     }
@@ -71,7 +71,8 @@ impl Lock {
     pub(crate) fn permitting(&self, step: Step) -> Step {
         if self.may_be_of_migration() && step.command.as_ref().is_some_and(Command::cleans_up) {
             return Step::see(
-                "change nothing while Calico's migration may hold the lock",
+                "do not change anything yet, because the datastore lock may belong to Calico's \
+                 migration to native v3 CRDs",
                 runbooks::MIGRATION,
             );
         }

@@ -37,8 +37,8 @@ pub fn stranded_machines(cache: &Inventory, pool: IpNet) -> Option<String> {
     let names: BTreeSet<_> = all.iter().map(|(vm, _)| cache.vm_text(*vm)).collect();
     (!names.is_empty()).then(|| {
         format!(
-            "while the pool is disabled, these virtual machines can neither restart nor migrate: \
-             {}; see {}",
+            "while the pool is disabled, the following virtual machines cannot restart or migrate: \
+             {} (see {})",
             Affected::of(names).phrase(usize::MAX),
             runbooks::VMS
         )

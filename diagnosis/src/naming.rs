@@ -204,7 +204,7 @@ impl Namings {
             match &naming.by {
                 NamedBy::Namespace(name) => namespaces.insert(name),
                 NamedBy::Pod { namespace, .. } => {
-                    others.insert(format!("an annotation of pods in {namespace}"))
+                    others.insert(format!("a pod annotation in namespace {namespace}"))
                 }
                 NamedBy::CniConfig => {
                     others.insert(format!("the CNI configuration in {CALICO_CONFIG}"))
@@ -213,8 +213,8 @@ impl Namings {
         }
         let verb = match namespaces.len() + others.len() {
             0 => return None,
-            1 => "names",
-            _ => "name",
+            1 => "specifies",
+            _ => "specify",
         };
         let mut all: Vec<_> = others.into_iter().collect();
         if !namespaces.is_empty() {
@@ -253,7 +253,7 @@ impl Namings {
             names.chunks(PER_COMMAND).map(move |names| {
                 let command = changes::name_pools().words("namespace").values(names);
                 let command = command.value(format!("{key}={list}"));
-                Step::run("name the pool in the annotation of the namespace", command)
+                Step::run("specify the pool in the namespace's annotation", command)
             })
         });
         of_namespaces.chain(steps).collect()
@@ -281,7 +281,7 @@ fn in_cni_config(facts: &Facts<'_>, family: Family, list: &str) -> [Step; 2] {
         ),
         DaemonSet::new(facts)
             .restart()
-            .with_effect("installs that configuration on each node"),
+            .with_effect("installs the new CNI configuration on every node"),
     ]
 }
 
@@ -295,13 +295,18 @@ fn in_pods(
     // A change of the template would also replace running pods, whose successors were not tried.
     let text = match workload {
         Some(Workload { kind, name, .. }) => {
-            format!("name the pool in the pods, and later in the template of {kind} {name}")
+            format!(
+                "specify the pool in the pods' annotation. Later, make the same change in the pod \
+                 template of {kind} {name}"
+            )
         }
-        None => "name the pool in the annotation of the pod".into(),
+        None => "specify the pool in the pod's annotation".into(),
     };
     if pods.is_empty() {
         return vec![Step::see(
-            format!("set {key} to {list} in the template of the pods, which restarts them"),
+            format!(
+                "set the annotation {key} to {list} in the pod template. This restarts the pods"
+            ),
             runbooks::RESTART,
         )];
     }

@@ -51,7 +51,7 @@ impl OperatorPresence {
     pub(crate) fn summary(&self) -> Figure {
         let state = match self {
             Self::Unknown(why) => return Figure::fine(why),
-            Self::Absent => return Figure::fine("none is installed"),
+            Self::Absent => return Figure::fine("not installed"),
             Self::Present(state) => state,
             Self::Several(all) => {
                 let each = all
@@ -72,14 +72,16 @@ impl OperatorPresence {
             parts.push("circuit breaker engaged".into());
         }
         if !state.overdue.is_empty() {
-            parts.push("releases fail".into());
+            parts.push("releases are failing".into());
         }
         match &state.health {
             Health::Stopped(_) => parts.push(not_running(state).into()),
             Health::Unverified(why) => parts.push(why.clone()),
             Health::Working => {
                 if let Some(why) = &state.conditions_unread {
-                    parts.push(format!("leads; its conditions cannot be read: {why}"));
+                    parts.push(format!(
+                        "a leader is elected, but its conditions could not be read ({why})"
+                    ));
                 }
             }
             // The line also has the cause of its problem.
@@ -137,7 +139,7 @@ impl OperatorPresence {
             ..Problem::new(kind, Area::Operator, Severity::Risk, cause)
         };
         if let Health::Stopped(why) = &state.health {
-            let cause = format!("the operator {}", not_running(state));
+            let cause = format!("the operator is {}", not_running(state));
             return vec![problem(ProblemKind::OperatorStopped, cause).with_detail(why)];
         }
         if let Health::Adrift { pod, although } = &state.health {
@@ -157,7 +159,7 @@ impl OperatorPresence {
         } in &state.conditions
         {
             if name == "ConfigNeedsRestart" {
-                let cause = "a setting of the operator is not in force".into();
+                let cause = "the operator needs a restart".into();
                 problems.push(Problem {
                     steps: vec![restart(state)],
                     ..problem(ProblemKind::OperatorNeedsRestart, cause).with_detail(message)
@@ -165,7 +167,7 @@ impl OperatorPresence {
             } else if !SHOWN_ELSEWHERE.contains(&name.as_str())
                 && !Condition::is_expected(name, !state.enforces)
             {
-                let cause = format!("the operator's condition {name} is {is_true}");
+                let cause = format!("the operator reports the condition {name} as {is_true}");
                 problems.push(Problem {
                     needs_person: !PASSING.contains(&name.as_str()),
                     ..problem(ProblemKind::OperatorCondition, cause).with_detail(message)
@@ -186,7 +188,7 @@ impl OperatorPresence {
             let status = Command::ipamctl("status");
             let cause = Fate::Breaker.reason();
             problems.push(Problem {
-                steps: vec![Step::run("see its state", status)],
+                steps: vec![Step::run("check the operator's status", status)],
                 ..Problem::new(
                     ProblemKind::OperatorCondition,
                     Area::Operator,
@@ -206,9 +208,9 @@ impl OperatorPresence {
 
 fn not_running(state: &OperatorState) -> &'static str {
     if state.is_scaled_down {
-        "is stopped"
+        "stopped"
     } else {
-        "does not work"
+        "not working"
     }
 }
 
@@ -222,16 +224,19 @@ fn next_steps(state: &OperatorState) -> Vec<Step> {
     if matches!(state.health, Health::Stopped(_)) && state.conditions_unread.is_some() {
         return vec![
             Step::see(
-                "if no pod of the operator runs, find out why",
+                "if no operator pod is running, find out why",
                 runbooks::OPERATOR_ABSENT,
             ),
             Step::see(
-                "if its pods run, check the leader election",
+                "if the operator's pods are running, check leader election",
                 runbooks::LEADERLESS,
             ),
         ];
     }
-    vec![Step::run("see its state", Command::ipamctl("status"))]
+    vec![Step::run(
+        "check the operator's status",
+        Command::ipamctl("status"),
+    )]
 }
 
 fn restart(state: &OperatorState) -> Step {
@@ -243,21 +248,24 @@ fn restart(state: &OperatorState) -> Step {
         command,
         ..Step::say("restart the operator")
     };
-    step.after_checking("leaks can wait, because their grace periods begin again")
+    step.after_checking(
+        "a delay in releasing leaks is acceptable, because a restart resets their grace periods",
+    )
 }
 
 /// Returns the problem of a leader that its kubelet neither stops nor reconfigures.
 fn adrift(state: &OperatorState, pod: &str, although: &str) -> Problem {
-    let cause = format!("the operator {pod} still leads, although {although}");
+    let cause = format!("operator pod {pod} is still the leader, although {although}");
     let delete = changes::stop_operator(&state.namespace, pod);
-    let evidence = "it renews its Lease, so it may release addresses; without a kubelet, no new \
-                    setting reaches it, not even a pause";
-    let withdraw = "if it still leads a minute later, set the chart value config.mode=audit, \
-                    which withdraws its permission to release";
+    let evidence = "the pod still renews its Lease, so it may release addresses. Without a working \
+        kubelet, the pod receives no configuration changes, not even a pause";
+    let withdraw = "if the pod is still the leader a minute later, set the Helm value \
+        config.mode=audit to revoke its permission to release addresses";
     Problem {
         evidence: vec![evidence.into()],
         steps: vec![
-            Step::run("delete its pod", delete).with_effect("stops it even without a kubelet"),
+            Step::run("delete the operator pod", delete)
+                .with_effect("stops the operator even if the kubelet is down"),
             Step::say(withdraw),
         ],
         ..Problem::new(
@@ -274,13 +282,11 @@ fn failing_releases(state: &OperatorState) -> Option<Problem> {
     let Overdue { ip, minutes } = state.overdue.iter().max_by_key(|leak| leak.minutes)?;
     let logs = Command::kubectl("logs -n").value(&state.namespace);
     let logs = logs.value(&state.idle_leader.as_ref()?.pod);
-    let text = r#"find the cause in the lines "action failed" or "action refused" of its log"#;
-    let cause = "the operator fails to release leaks that are due";
+    let text = r#"search the operator's log for "action failed" or "action refused""#;
+    let cause = "the operator is failing to release leaks whose grace period has expired";
     Some(Problem {
         affected: Affected::of(state.overdue.iter().map(|leak| leak.ip)),
-        evidence: vec![format!(
-            "the release of {ip} has been due for {minutes} min"
-        )],
+        evidence: vec![format!("the release of {ip} is {minutes} min overdue")],
         steps: vec![Step::run(text, logs)],
         ..Problem::new(
             ProblemKind::OperatorReleasesFail,

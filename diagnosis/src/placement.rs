@@ -132,9 +132,9 @@ impl Shortfall {
             "its tunnel".into()
         } else {
             let what = count("load balancer", "load balancers");
-            return format!("there is no {family} address for {what}: {reason}");
+            return format!("no {family} address is available for {what}: {reason}");
         };
-        format!("node {node} gets no {family} address for {what}: {reason}")
+        format!("node {node} cannot get an {family} address for {what}: {reason}")
     }
 }
 
@@ -326,13 +326,18 @@ pub fn find_pool(pools: &[Row<PoolKind>], text: &str) -> Result<(Row<PoolKind>, 
             Ok(cidr) => return Ok((row.clone(), *cidr)),
             Err(invalid) => format!("the CIDR {invalid:?} of pool {text} is invalid"),
         },
-        [] if pools.is_empty() => format!("there is no pool {text}, and no other"),
+        [] if pools.is_empty() => {
+            format!("pool {text} does not exist, and the cluster has no other pools")
+        }
         [] => {
             let all: Vec<String> = pools.iter().map(describe).collect();
-            format!("there is no pool {text}; the pools are {}", all.join(", "))
+            format!(
+                "pool {text} does not exist. The existing pools are {}",
+                all.join(", ")
+            )
         }
         [first, second, ..] => format!(
-            "the pools {} and {} both have the CIDR {text}: give a name",
+            "pools {} and {} both have the CIDR {text}. Specify the pool by name",
             first.key, second.key
         ),
     };

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 pub use self::kind::ProblemKind;
 pub(crate) use self::kind::Role;
 use crate::Step;
+use crate::step::capitalized;
 
 /// A part of IPAM that has its own line in a diagnosis.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -166,7 +167,7 @@ pub struct Problem {
     pub severity: Severity,
     /// Whether it stays until somebody acts. Such a problem makes the cluster unhealthy.
     pub needs_person: bool,
-    /// What is wrong, as one clause without a full stop, of at most two lines.
+    /// What is wrong, in a few short sentences without the first capital and the last full stop.
     pub cause: String,
     /// Who is affected.
     pub affected: Affected,
@@ -216,7 +217,7 @@ impl Problem {
 
     /// Replaces the cause by a short cause and its details.
     pub(crate) fn set_cause(&mut self, short_cause: String, detail: impl Display) {
-        self.cause = format!("{short_cause}: {detail}");
+        self.cause = format!("{short_cause}. {}", capitalized(&detail.to_string()));
         self.short_cause = short_cause;
     }
 
@@ -430,12 +431,12 @@ impl Diagnosis {
             ClusterVerdict::Healthy if unchecked.is_empty() => "IPAM is healthy.".into(),
             ClusterVerdict::Healthy => format!("IPAM is healthy. Not checked: {unchecked}."),
             ClusterVerdict::Incomplete => {
-                format!("No problem found, but not checked: {unchecked}.")
+                format!("No problem found, but the check is incomplete. Not checked: {unchecked}.")
             }
             ClusterVerdict::Unhealthy => {
                 let count = self.problems.iter().filter(|p| p.needs_person).count();
-                let need = quantity(count, "problem needs", "problems need");
-                format!("IPAM is not healthy: {need} you.")
+                let need = quantity(count, "problem requires", "problems require");
+                format!("IPAM is not healthy: {need} manual action.")
             }
         }
     }

@@ -44,17 +44,17 @@ impl ReleaseGuard {
     pub(crate) fn before_release(&self, step: Step) -> Step {
         if self.has_hidden_pods {
             Step::see(
-                "release nothing as this user, because a hidden pod may use any address. Repeat \
-                 this check as a user who may read all pods",
+                "do not release addresses as this user, because pods that are hidden from you may \
+                 be using them. Repeat this check as a user who can read all pods",
                 runbooks::FILTERED_LISTS,
             )
         } else if self.is_operator_stopped {
             step.after_checking(
-                "the operator was not stopped because of a wrong release: this command uses the same \
-                 rules, and has no circuit breaker",
+                "the reason for stopping the operator was not a wrong release. This command \
+                 applies the same rules as the operator, and has no circuit breaker",
             )
         } else if self.is_operator_paused {
-            step.after_checking("the reason for the operator's pause is over")
+            step.after_checking("the reason for pausing the operator no longer applies")
         } else {
             step
         }

@@ -74,12 +74,14 @@ impl<'a> Restarts<'a> {
 
     pub(crate) fn steps(&self, restart: Restart<'_>) -> Vec<Step> {
         let Some(successors) = &self.successors else {
-            let why = "restart nothing while a pool can assign addresses that are in use";
+            let why =
+                "do not restart any pod while a pool can assign addresses that are already in use";
             return vec![Step::see(why, runbooks::RESTART)];
         };
         let again = |why| {
             Step::ask_doctor(format!(
-                "restart nothing before that, because {why}. Afterwards, run"
+                "do not restart any pod until you have completed the steps above, because {why}. \
+                 Then check again"
             ))
         };
         let mut steps = self.protection.clone();
@@ -91,7 +93,7 @@ impl<'a> Restarts<'a> {
                     .all(|other| other.command != step.command)
             });
             steps.extend(self.unlocking.clone());
-            steps.push(again("no pod starts under the lock"));
+            steps.push(again("pods cannot start while the datastore is locked"));
             return steps;
         }
         let mut pods = restart.pods.clone();
@@ -130,7 +132,7 @@ impl<'a> Restarts<'a> {
                 if let left @ 1.. = left + short.len() {
                     let pods = quantity(left, "more pod", "more pods");
                     steps.push(Step::ask_doctor(format!(
-                        "once its successor is ready, check again ({pods} to go)"
+                        "when the replacement is ready, check again to get the steps for {pods}"
                     )));
                 }
             }
@@ -140,7 +142,7 @@ impl<'a> Restarts<'a> {
             if steps.is_empty() {
                 steps = self.make_room(tight);
             }
-            steps.push(again("a new pod would get no address"));
+            steps.push(again("a replacement pod would not get an address"));
         }
         steps.extend(
             obstacles
@@ -207,14 +209,19 @@ impl<'a> Restarts<'a> {
         let (namespace, name) = self.facts.cache.pod_name(pod);
         let is_bare = successors.is_bare(pod);
         let text = if is_bare {
-            format!("delete {namespace}/{name}, and then create it again")
+            format!("delete pod {namespace}/{name}, and then create it again")
         } else {
-            format!("restart {namespace}/{name}")
+            format!("restart pod {namespace}/{name}")
         };
         let step = Step::run(text, changes::delete_pod(namespace, name));
         let step = step.after_checking(match successors.workload(pod) {
-            Some((_, owner)) => format!("{} {} can spare the pod", owner.kind, owner.name),
-            None if is_bare => "you have its manifest: no controller replaces it".into(),
+            Some((_, owner)) => format!(
+                "{} {} can tolerate losing the pod temporarily",
+                owner.kind, owner.name
+            ),
+            None if is_bare => {
+                "you have the pod's manifest, because no controller will recreate the pod".into()
+            }
             None => "a controller will replace the pod".into(),
         });
         match successors.other_ipam(pod) {

@@ -11,8 +11,8 @@ pub(crate) fn rolls(workload: &Workload) -> bool {
 }
 
 /// What a person must know first. The strategies of workloads are not read.
-pub(crate) const STRATEGY: &str =
-    "the update strategy is RollingUpdate: Recreate stops all replicas at once, and OnDelete none";
+pub(crate) const STRATEGY: &str = "the update strategy is RollingUpdate. Recreate stops all \
+    replicas at the same time, and OnDelete does not restart any";
 
 /// Returns the steps that restart a workload, and wait for that.
 pub(crate) fn steps(namespace: &str, workload: &Workload, effect: &str) -> [Step; 2] {
@@ -22,6 +22,6 @@ pub(crate) fn steps(namespace: &str, workload: &Workload, effect: &str) -> [Step
         Step::run(text, restart)
             .after_checking(STRATEGY)
             .with_effect(effect),
-        Step::run("wait until its new pods are ready", wait),
+        Step::run("wait until the new pods are ready", wait),
     ]
 }

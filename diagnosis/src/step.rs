@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 pub struct Step {
     /// What to do, as an imperative clause without a full stop.
     pub text: String,
-    /// What to make sure of first, each as a clause that follows "check first that".
+    /// What to make sure of first, each as a clause that follows "make sure that".
     #[serde(
         rename = "first",
         default,
@@ -52,7 +52,7 @@ impl Step {
 
     /// Returns the step for a cause whose remedy cannot be tried.
     pub(crate) fn see(text: impl std::fmt::Display, runbook: &str) -> Self {
-        Self::say(format!("{text}: see {runbook}"))
+        Self::say(format!("{text}. See {runbook}"))
     }
 
     /// Returns the step that leaves the advice to `doctor`, which reads all that a trial needs.
@@ -77,7 +77,7 @@ impl Step {
         self
     }
 
-    /// Returns all conditions as one clause, which is their form in JSON; `None` if there are none.
+    /// Returns all conditions as one text, which is their form in JSON; `None` if there are none.
     pub fn joined_conditions(&self) -> Option<String> {
         (!self.conditions.is_empty()).then(|| one_text::join(&self.conditions))
     }
@@ -97,11 +97,30 @@ impl Step {
             .iter()
             .enumerate()
             .map(|(at, that)| match at {
-                0 => format!("Check first that {that}"),
-                _ => format!("Check also that {that}"),
+                0 => format!("First make sure that {that}"),
+                _ => format!("Also make sure that {that}"),
             });
-        let effect = self.effect.iter().map(|effect| format!("This {effect}"));
+        let subject = self.subject_of_effect();
+        let effect = self
+            .effect
+            .iter()
+            .map(|effect| format!("{subject} {effect}"));
         first.chain(effect).collect()
+    }
+
+    /// Returns what has the effect. "This" would be misleading above a command that only simulates.
+    fn subject_of_effect(&self) -> &'static str {
+        let has_option = |option: &str| {
+            let mut words = self.command.iter().flat_map(|command| &command.argv);
+            words.any(|word| word == option)
+        };
+        if has_option("--add-pool") {
+            "Adding the pool"
+        } else if has_option("--reserve") {
+            "Creating the reservation"
+        } else {
+            "This"
+        }
     }
 
     /// Returns the action and the remarks, for outputs that have one text for a step.
@@ -111,22 +130,37 @@ impl Step {
             .join(". ")
     }
 
-    /// Returns the whole step as one clause, with the command between backticks.
+    /// Returns the whole step as one text, with the command between backticks.
     pub fn clause(&self, target: &Target) -> String {
         match &self.command {
-            Some(command) => format!("{}: `{}`", self.instruction(), command.line(target)),
+            Some(command) if self.remarks().is_empty() => {
+                format!("{}: `{}`", self.text, command.line(target))
+            }
+            Some(command) => format!(
+                "{}. Command: `{}`",
+                self.instruction(),
+                command.line(target)
+            ),
             None => self.instruction(),
         }
     }
 
-    /// Returns several steps as one clause, for outputs that have one text for the remedy.
+    /// Returns several steps as one text, for outputs that have one text for the remedy.
     pub fn joined(steps: &[Self], target: &Target) -> String {
-        steps
-            .iter()
-            .map(|step| step.clause(target))
-            .collect::<Vec<_>>()
-            .join("; ")
+        let mut clauses = steps.iter().map(|step| step.clause(target));
+        let first = clauses.next().unwrap_or_default();
+        clauses.fold(first, |all, next| format!("{all}. {}", capitalized(&next)))
     }
+}
+
+/// Returns a clause as the start of a sentence. A name such as `calico-node` keeps its spelling.
+pub(crate) fn capitalized(clause: &str) -> String {
+    let mut text = clause.to_owned();
+    let first_word = clause.split([' ', ',']).next().unwrap_or_default();
+    if !first_word.is_empty() && first_word.bytes().all(|byte| byte.is_ascii_lowercase()) {
+        text[..1].make_ascii_uppercase();
+    }
+    text
 }
 
 /// Writes the conditions of a step as the one text that the JSON of the operator has for them.
@@ -134,7 +168,7 @@ mod one_text {
     use serde::{Deserialize as _, Deserializer, Serializer};
 
     pub(super) fn join(conditions: &[String]) -> String {
-        conditions.join(", and that ")
+        conditions.join(". Also make sure that ")
     }
 
     pub(super) fn serialize<S: Serializer>(
@@ -157,7 +191,7 @@ pub(crate) fn first_steps(steps: impl IntoIterator<Item = Step>) -> Vec<Step> {
     let mut steps: Vec<Step> = steps.into_iter().take(MAX_COMMANDS + 1).collect();
     if steps.len() > MAX_COMMANDS {
         let again = Command::ipamctl("check --only findings");
-        steps[MAX_COMMANDS] = Step::run("get the commands for the others", again);
+        steps[MAX_COMMANDS] = Step::run("get the commands for the remaining findings", again);
     }
     steps
 }

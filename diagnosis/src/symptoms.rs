@@ -100,7 +100,7 @@ pub(crate) fn join_pods_of_broken_nodes(problems: &mut Vec<Problem>) {
         return;
     };
     let pods = problems[of_pods].affected.clone();
-    let wait = quantity(pods.count, "pod waits", "pods wait");
+    let wait = quantity(pods.count, "pod is waiting", "pods are waiting");
     let problem = &mut problems[of_nodes];
     problem.severity = Severity::Outage;
     problem.also.push(Area::Pods);
@@ -134,8 +134,8 @@ pub(crate) fn join_pods_of_operator(
     };
     let problem = &mut problems[at];
     problem.also.push(Area::Operator);
-    let evidence = "the operator's own pods are among them; \
-                        with the chart value hostNetwork=true, they need no address";
+    let evidence = "the operator's own pods are also affected. With the Helm value \
+        hostNetwork=true, they do not need a pod address";
     // Only two pieces are shown by default, and the first explains the remedy.
     let second = problem.evidence.len().min(1);
     problem.evidence.insert(second, evidence.into());

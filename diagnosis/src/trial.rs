@@ -79,7 +79,7 @@ impl<'a> Trial<'a> {
 
     /// Returns the step for a caller that cannot make a trial.
     pub(crate) fn ask_doctor() -> Vec<Step> {
-        vec![Step::ask_doctor("find out what helps")]
+        vec![Step::ask_doctor("get the suggested steps for this problem")]
     }
 
     fn facts(&self) -> &Facts<'a> {
@@ -153,8 +153,8 @@ impl<'a> Trial<'a> {
             && let Some(step) = steps.last_mut()
         {
             step.conditions.push(format!(
-                "every node has an IPv{0} address. The Tigera operator restarts calico-node, which \
-                 needs that address, and then gives every new pod an IPv{0} address",
+                "every node has an IPv{0} address. The Tigera operator will restart calico-node, \
+                 which requires that address, and every new pod will then get an IPv{0} address",
                 family.number()
             ));
         }
@@ -251,7 +251,7 @@ impl<'a> Trial<'a> {
         if to_reserve.count() > MAX_RESERVED {
             return None;
         }
-        let achieves = "keeps a new pod from getting an address that is in use";
+        let achieves = "prevents new pods from getting an address that is already in use";
         Some(Step::achieving(self.protect(users).ok()?, achieves))
     }
 
@@ -276,7 +276,7 @@ impl<'a> Trial<'a> {
             steps.extend(self.take(Change::AddPool(pool)).ok()?);
         }
         let harm = Harm::LastRoom(losers.to_vec());
-        let purpose = format!("prepares the next step, which otherwise {harm}");
+        let purpose = format!("is needed first, because otherwise the next step {harm}");
         Some(Step::achieving(steps, &purpose))
     }
 }
@@ -319,7 +319,7 @@ pub fn creation_steps(
         if starts_pods {
             // A referral to `doctor` could loop, because its steps may begin with this pool.
             steps = trial.protect_unallocated().unwrap_or_else(|| {
-                let text = "first adopt or reserve the addresses in use without an allocation";
+                let text = "first adopt or reserve the addresses that are in use but not allocated";
                 vec![Step::see(text, runbooks::RESTORE)]
             });
         }

@@ -28,7 +28,8 @@ pub(crate) fn steps(facts: &Facts<'_>) -> Vec<Step> {
     }
     let mut steps = protection(facts).unwrap_or_else(|| {
         let text =
-            "before you unlock, adopt or reserve any address in use that its user does not own";
+            "before you unlock the datastore, adopt or reserve every address that is in use but \
+             not allocated to the pod or tunnel that uses it";
         vec![Step::see(text, runbooks::RESTORE)]
     });
     steps.push(unlock.step());
@@ -45,8 +46,8 @@ fn protection(facts: &Facts<'_>) -> Option<Vec<Step>> {
     }
     if !shared.is_empty() {
         let reservation = trial.take(Change::reserve("unlock", shared)).ok()?;
-        let achieves = "protects addresses in use that the unlock may free; \
-                        delete it once IPAM is healthy";
+        let achieves = "protects addresses that are in use but may be freed after the unlock. \
+            Delete the reservation when IPAM is healthy again";
         steps.extend(Step::achieving(reservation, achieves));
     }
     Some(steps)

@@ -10,7 +10,7 @@ use ipnet::IpNet;
 use crate::trial::{Harm, Trial, check_reservation, despite};
 use crate::{Affected, Area, Command, Facts, Problem, ProblemKind, Severity, Step, changes};
 
-const PROTECT_FIRST: &str = "first follow the steps that protect the addresses in use";
+const PROTECT_FIRST: &str = "first get and follow the steps that protect the addresses in use";
 
 /// Returns the problem, if the findings show it. `protect` returns the steps for its cases,
 /// and is given the cost of their adoption.
@@ -21,23 +21,26 @@ pub(crate) fn problems(
     let cases = cases(facts, addresses(facts));
     let first = cases.first()?;
     let count = quantity(cases.len(), "address is", "addresses are");
-    let cause = format!("{count} in use without an allocation, so a new pod may get the same one");
+    let cause = format!("{count} in use but not allocated, so a new pod may get the same address");
     let user = first.users.first()?;
     let mut evidence = vec![format!(
-        "{user} reports {}, which IPAM calls free",
+        "{user} reports address {}, which Calico IPAM considers unallocated",
         first.ip
     )];
     let is_lost = |case: &&Case| facts.cache.blocks_with(case.ip).next().is_none();
     let lost = cases.iter().filter(is_lost).count();
     if lost > 0 {
-        let lost = quantity(lost, "address lies", "addresses lie");
+        let lost = quantity(lost, "address is", "addresses are");
         evidence.push(format!(
-            "{lost} in no block, as after a restore of etcd or the deletion of a block"
+            "{lost} not in any block. This can happen after an etcd restore or after a block is \
+             deleted"
         ));
     }
     let operator = facts.operator.state();
     if operator.is_some_and(|operator| operator.adopts && operator.enforces && !operator.paused) {
-        evidence.push("the operator adopts by itself, but has not adopted these so far".into());
+        evidence.push(
+            "the operator is configured to adopt such addresses, but has not done so yet".into(),
+        );
     }
     let mut users: Vec<_> = cases
         .iter()
@@ -107,7 +110,8 @@ fn cases(facts: &Facts<'_>, ips: impl Iterator<Item = IpAddr>) -> Vec<Case> {
 
 /// Returns the adoption, unless it would refuse all of these addresses.
 pub(crate) fn adoption(cases: &[Case], cost: Option<&Harm>) -> Option<Step> {
-    let text = "allocate the addresses to their users again, before any pod is restarted";
+    let text =
+        "before you restart any pod, allocate the addresses to the pods and tunnels that use them";
     let helps = cases.is_empty() || cases.iter().any(|case| case.obstacle.is_none());
     let mut adoptable = cases.iter().filter(|case| case.obstacle.is_none());
     helps.then(|| adoption_step(despite(text, cost), adoptable.all(Case::are_pods_read)))
@@ -153,13 +157,15 @@ pub fn steps_without_restart(cases: &[Case]) -> Vec<Step> {
     if !foreign.is_empty() {
         let nets = IpNet::aggregate(&foreign.iter().copied().map(IpNet::from).collect());
         let step = check_reservation(&Affected::of(foreign).phrase(3), &nets);
-        steps.push(step.with_effect("protects pods that bypass IPAM, which a restart does not"));
+        steps.push(step.with_effect(
+            "protects the addresses of pods that bypass IPAM. Restarting those pods would not help",
+        ));
     }
     let left = with(|why| why == Unadoptable::StaleStatus);
     if !left.is_empty() {
         steps.push(Step::say(format!(
-            "wait: no sandbox uses {} any more, and the kubelet corrects the status of a pod once \
-             it has pulled its images",
+            "wait for the kubelet to update the pod status, which it does after pulling the pod's \
+             images. No sandbox uses {} any more",
             Affected::of(left).phrase(3)
         )));
     }

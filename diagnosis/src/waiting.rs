@@ -210,7 +210,7 @@ impl Waiting {
     pub(crate) fn gap(&self, facts: &Facts<'_>) -> Option<Gap> {
         if self.unexplained > 0 {
             let pods = quantity(self.unexplained, "pod has", "pods have");
-            let why = format!("{pods} no address; `ipamctl doctor` finds out why");
+            let why = format!("{pods} no address. Run `ipamctl doctor` to find out why");
             return Some(Gap::new(Area::Pods, why));
         }
         // Only an Event shows that a plugin has refused a pod for which the trial finds no obstacle.
@@ -220,7 +220,7 @@ impl Waiting {
             .iter()
             .filter(|pod| pod.is_stuck && !pod.is_shortage)
             .count();
-        let why = format!("{stuck} stuck, and no Events were read");
+        let why = format!("{stuck} stuck, and no Events are available to show why");
         (lacks_events && stuck > 0).then(|| Gap::new(Area::Pods, why))
     }
 
@@ -346,7 +346,7 @@ impl Group {
         {
             quantity(pods.len(), "pod cannot start", "pods cannot start")
         } else {
-            quantity(pods.len(), "pod waits", "pods wait")
+            quantity(pods.len(), "pod is not starting", "pods are not starting")
         };
         problem.set_cause(subject, &self.summary);
         let names = pods
@@ -359,7 +359,9 @@ impl Group {
             .any(|p| p.is_shortage && p.steps != pods[0].steps)
         {
             let others = quantity(pods.len() - 1, "more pod", "more pods");
-            let text = format!("do the same for {others}, which the command `stuck` lists");
+            let text = format!(
+                "repeat these steps for {others}. The `stuck` command lists all waiting pods"
+            );
             problem.steps.push(Step::say(text));
         }
         if *key == GroupKey::Lock {

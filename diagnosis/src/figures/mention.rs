@@ -27,15 +27,15 @@ impl ProblemKind {
             | Self::OperatorStopped
             | Self::OperatorPaused
             | Self::OperatorReleasesFail => Mention::InFigures,
-            Self::StrictAffinity => Mention::Text("no block is left for a node"),
-            Self::BlockLimit => Mention::Text("the limit of blocks per node is reached"),
-            Self::NoNewBlocks => Mention::Text("nodes may not claim blocks"),
-            Self::WindowsBlockFull => Mention::Text("the block of a Windows node is full"),
+            Self::StrictAffinity => Mention::Text("a node cannot get a new block"),
+            Self::BlockLimit => Mention::Text("a node has reached its block limit"),
+            Self::NoNewBlocks => Mention::Text("automatic block allocation is off"),
+            Self::WindowsBlockFull => Mention::Text("a Windows node's only block is full"),
             Self::NoPool => Mention::Text("an IP family that pods need has no pool"),
-            Self::NoPoolSelects => Mention::Text("no pool selects a node or namespace"),
-            Self::PoolNamedWrongly => Mention::Text("pods ask for a pool that they cannot use"),
+            Self::NoPoolSelects => Mention::Text("a node or namespace has no matching pool"),
+            Self::PoolNamedWrongly => Mention::Text("pods request a pool that they cannot use"),
             Self::StrictAffinityRequired => Mention::Text("Windows nodes need strict affinity"),
-            Self::RequestsRefused => Mention::Text("requests for addresses are refused"),
+            Self::RequestsRefused => Mention::Text("IPAM rejects address requests"),
             Self::AssignerUnknown
             | Self::PoolsOverlap
             | Self::PoolsShareBlocks

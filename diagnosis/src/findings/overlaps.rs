@@ -20,7 +20,7 @@ fn disabling(pool: &str) -> Change {
 }
 
 fn protects_blocks_from(pool: &str) -> String {
-    format!("keeps pool {pool} from creating blocks over the existing ones")
+    format!("prevents pool {pool} from creating blocks that overlap existing blocks")
 }
 
 impl Remedies<'_> {
@@ -43,15 +43,18 @@ impl Remedies<'_> {
             }
             if let Some(first) = own.first_mut() {
                 first.conditions.push(format!(
-                    "no annotation or CNI configuration specifies pool {pool}, because such pods \
-                     would not start (see {})",
+                    "no annotation or CNI configuration specifies pool {pool}. Pods that request a \
+                     disabled pool cannot start (see {})",
                     runbooks::OVERLAPPING_POOLS
                 ));
             }
-            let effect = format!("stops assignments from pool {pool}, which has fewer users");
+            let effect = format!(
+                "stops new assignments from pool {pool}, which is less used than the pool that it \
+                 overlaps"
+            );
             steps.extend(Step::achieving(own, &effect));
         }
-        steps.push(Step::ask_doctor("then check the blocks that remain"));
+        steps.push(Step::ask_doctor("then check the remaining blocks"));
         steps
     }
 

@@ -21,10 +21,11 @@ impl Remedies<'_> {
         let ips: Vec<_> = findings.iter().copied().filter_map(address).collect();
         let mut cases = ips.iter().filter_map(|ip| self.facts.case(*ip, case_of));
         let has_secondary = cases.any(|case| case.is_only_secondary());
-        let achieves = "keeps other pods from getting the same address; a restart does not help";
+        let achieves =
+            "prevents other pods from getting the same address. Restarting the pods would not help";
         let mut steps = self.reserve(Change::reserve("fixed", ips), achieves);
         if has_secondary {
-            let range = "the range of a secondary network that Calico's IPAM does not serve";
+            let range = "the range of any secondary network that does not use Calico IPAM";
             steps.push(check_reservation(range, &[]));
         }
         steps
@@ -43,7 +44,7 @@ impl Remedies<'_> {
         let mut steps = self.reserve_addresses(findings);
         steps.push(
             Step::see(text, runbooks::OTHER_PLUGIN)
-                .with_effect("ends the finding, and the need for the reservation"),
+                .with_effect("fixes the cause, so the reservation is no longer needed"),
         );
         steps
     }
@@ -128,7 +129,8 @@ impl Remedies<'_> {
             nets,
         };
         let is_claimed = blocks.iter().any(|block| self.facts.has_blocks(*block));
-        let achieves = "keeps pods and new blocks away from the present nodes";
+        let achieves =
+            "prevents pods and new blocks from using the addresses of the existing nodes";
         let exposed = self.unreserved(self.hosts().flat_map(|host| host.addresses.iter().copied()));
         // Even a full pool must stay open, for the successors of its pods.
         let closes_a_pool = |nets: &[IpNet]| {
@@ -147,10 +149,10 @@ impl Remedies<'_> {
             None if (1..=MAX_RESERVED).contains(&exposed.len()) => {
                 let mut steps = trial.advise(
                     Change::reserve("nodes", exposed),
-                    "keeps pods from getting the address of a node",
+                    "prevents pods from getting the address of a node",
                 );
                 steps.push(Step::ask_doctor(
-                    "then see what the blocks around them need",
+                    "then check again to get the steps for the blocks that contain these addresses",
                 ));
                 return steps;
             }
@@ -165,7 +167,7 @@ impl Remedies<'_> {
         };
         steps.extend(is_claimed.then(|| {
             Step::see(
-                "get rid of the block that is claimed there already",
+                "remove the block that has already been claimed in the node network",
                 runbooks::OTHER_NETWORK,
             )
         }));
@@ -194,7 +196,7 @@ impl Remedies<'_> {
             0 => return self.vacate(findings),
             1..=MAX_RESERVED => self.reserve(
                 Change::reserve("services", exposed),
-                "protects the present Services",
+                "protects the addresses of the existing Services",
             ),
             _ => vec![separate_from_services()],
         };
@@ -214,8 +216,8 @@ impl Remedies<'_> {
                 is_alone.then_some(&pool.name)
             })
             .collect();
-        let cause =
-            "pods and Services draw on one range, so a new Service may get the address of a pod";
+        let cause = "pods and Services get addresses from the same range, so a new Service may get \
+            the address of a pod";
         (!shared.is_empty()).then(|| Problem {
             needs_person: false,
             affected: Affected::of(shared),
@@ -239,7 +241,7 @@ impl Remedies<'_> {
 
 fn separate_from_services() -> Step {
     Step::see(
-        "separate the pool from the range of the Services or load balancers",
+        "replace the pool with one outside the Service and load balancer ranges",
         runbooks::OTHER_NETWORK,
     )
 }
@@ -247,5 +249,10 @@ fn separate_from_services() -> Step {
 /// Returns the step that follows a reservation, if pods or tunnels have to leave its addresses.
 fn ask_for_restarts(findings: &[&AnyFinding]) -> Option<Step> {
     let is_used = findings.iter().any(|finding| address(finding).is_some());
-    is_used.then(|| Step::ask_doctor("then get the steps that move pods and tunnels away"))
+    is_used.then(|| {
+        Step::ask_doctor(
+            "then check again to get the steps that give the affected pods and tunnels new \
+             addresses",
+        )
+    })
 }

@@ -34,7 +34,7 @@ impl Remedies<'_> {
         match self.restarts.get_or_init(|| Restarts::new(&self.facts)) {
             Some(restarts) => restarts.steps(restart),
             None => vec![Step::ask_doctor(
-                "find out what to restart, and whether it would start",
+                "find out which pods to restart, and whether their replacements can get an address",
             )],
         }
     }
@@ -43,7 +43,7 @@ impl Remedies<'_> {
         let nodes = tunnels
             .iter()
             .map(|(node, _)| self.facts.cache.node_text(*node));
-        restart_calico(nodes, "gives it a tunnel address of its own")
+        restart_calico(nodes, "gives the node its own tunnel address")
     }
 
     /// Returns the steps for addresses that are in use without an allocation.
@@ -55,7 +55,7 @@ impl Remedies<'_> {
     pub(super) fn protect_despite(&self, cases: &[Case], cost: Option<&Harm>) -> Vec<Step> {
         let cache = self.facts.cache;
         let mut restart = Restart {
-            effect: "gives the new pod an address with an allocation",
+            effect: "gives the replacement pod a properly allocated address",
             ..Restart::default()
         };
         for case in cases {
@@ -104,7 +104,7 @@ impl Remedies<'_> {
         }
         self.restart(Restart {
             pods,
-            effect: "gives the new pod an address of its own",
+            effect: "gives the replacement pod its own address",
             condition: None,
             tunnel_steps: self.restart_tunnels(&tunnels),
             tunnels,
@@ -133,8 +133,8 @@ impl Remedies<'_> {
                 let reported = cache.node_facts(node).into_iter().flat_map(|f| &f.tunnels);
                 let own = reported.filter(|tunnel| tunnel.ip == ip);
                 for key in own.filter_map(|tunnel| TUNNELS.get(usize::from(tunnel.tunnel))) {
-                    let text = format!("take the tunnel address from node {name}");
-                    let that = "you can restart its calico-node at once";
+                    let text = format!("remove the tunnel address from node {name}");
+                    let that = "you can restart calico-node on that node immediately afterwards";
                     removals.entry(name).or_default().push(
                         Step::run(text, changes::forget_tunnel(name, key)).after_checking(that),
                     );
@@ -148,14 +148,16 @@ impl Remedies<'_> {
             tunnel_steps.extend(steps);
             tunnel_steps.extend(restart_calico(
                 [node],
-                "gives it a tunnel address of its own",
+                "gives the node its own tunnel address",
             ));
         }
         tunnel_steps
-            .extend(has_more.then(|| Step::ask_doctor("then get the steps for the other nodes")));
+            .extend(has_more.then(|| {
+                Step::ask_doctor("then check again to get the steps for the other nodes")
+            }));
         self.restart(Restart {
             pods: self.pods_of(findings),
-            effect: "gives the new pod another address",
+            effect: "gives the replacement pod a different address",
             condition: None,
             tunnel_steps,
             tunnels,

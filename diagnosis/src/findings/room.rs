@@ -199,11 +199,16 @@ impl<'a> Remedies<'a> {
                 let mut pools = enabled(self.facts.pools, family);
                 pools.retain(|p| p.pool.allows(Use::Tunnel));
                 let like: Vec<_> = pools.into_iter().map(|pool| pool.name).collect();
-                advice.add_pool(family, &like, findings.len(), "gives the tunnels room")
+                advice.add_pool(
+                    family,
+                    &like,
+                    findings.len(),
+                    "provides addresses for the tunnels",
+                )
             }
         };
         let nodes = findings.iter().map(|finding| finding.object.name.as_str());
-        steps.extend(restart_calico(nodes, "gives it its tunnel address"));
+        steps.extend(restart_calico(nodes, "assigns the node's tunnel address"));
         steps
     }
 }

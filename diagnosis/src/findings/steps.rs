@@ -56,7 +56,7 @@ impl Remedies<'_> {
             }
             Cause::PoolsShareBlocks => vec![Step::see(
                 format!(
-                    "to end the overlap, which is not urgent, replace {}",
+                    "replace {} to remove the overlap. This is not urgent",
                     Affected::of(names(findings)).phrase(3)
                 ),
                 runbooks::OVERLAPPING_POOLS,
@@ -66,15 +66,16 @@ impl Remedies<'_> {
             Cause::NodeNetwork { .. } => self.reserve_network_of_nodes(findings),
             Cause::ServiceNetwork { .. } => self.reserve_network_of_services(findings),
             Cause::BlocksOverlap => vec![Step::see(
-                "empty the smaller block, and do not delete it before",
+                "move all pods out of the smaller block, and do not delete the block until it is \
+                 empty",
                 runbooks::OVERLAP,
             )],
             Cause::NodeBlock => vec![Step::see(
-                "drain the pool, or get rid of the block",
+                "drain the pool or remove the block",
                 runbooks::OTHER_NETWORK,
             )],
             Cause::NodeBlockWithoutPool => vec![Step::see(
-                "let the operator release the block once it is empty",
+                "wait until the block is empty, and let the operator release it",
                 runbooks::OTHER_NETWORK,
             )],
             Cause::UnreservedOnForeignNode => self.finish_migration(findings),
@@ -94,21 +95,23 @@ impl Remedies<'_> {
             Cause::NodeAddressTaken => free_node_addresses(findings),
             Cause::TunnelMissing => restart_calico(
                 names(findings),
-                "assigns the address; if calico-node does not start, its log says why",
+                "assigns the node's tunnel address. If calico-node does not start, check its log",
             ),
             Cause::OtherPlugin => self.replace_plugin(findings),
             Cause::DisabledPool(pool) => vec![Step::run(
-                "see how to move the pods out of the pool, unless it is to be enabled again",
+                "unless you plan to enable the pool again, see how to move the pods out of it",
                 Command::ipamctl("drain").value(pool),
             )],
             Cause::OutsidePools => self.restart(Restart {
                 pods: self.pods_of(findings),
-                effect: "gives each new pod an address of an enabled pool",
+                effect: "gives each replacement pod an address from an enabled pool",
                 ..Restart::default()
             }),
             Cause::PoolUnusable => first_steps(names(findings).into_iter().map(|pool| {
-                let text = "correct the selector; a CIDR or block size cannot change, so then \
-                            replace the pool with the command `drain`";
+                let text =
+                    "correct the pool's selector if it is invalid. If the CIDR or block size is \
+                     invalid, replace the pool with the `drain` command, because these fields \
+                     cannot be changed";
                 edit_pool(&self.facts, pool, text)
             })),
             Cause::BadObject => first_steps(findings.iter().map(|finding| self.edit(finding))),
@@ -116,31 +119,35 @@ impl Remedies<'_> {
                 first_steps(findings.iter().flat_map(|f| &f.pods).map(describe))
             }
             Cause::NodeNameUnknown => vec![Step::see(
-                "find out under which name the plugin knows its node",
+                "find out which node name the CNI plugin uses",
                 runbooks::NODE_NAME,
             )],
             Cause::BlockInvalid => vec![Step::say(
-                "find the program that writes the block, and check the clocks of the nodes",
+                "find out which program writes the block, and check that the node clocks are \
+                 correct",
             )],
-            Cause::Index => vec![self.repair("correct the handles and affinities")],
-            Cause::EmptyBlock => vec![self.repair("delete the empty blocks, which is not urgent")],
+            Cause::Index => vec![self.repair("repair the handles and block affinities")],
+            Cause::EmptyBlock => vec![self.repair("delete the empty blocks when convenient")],
             Cause::IndexKept => vec![Step::say(
-                "do nothing for now: no repair changes these objects while an opt-out covers them, \
-                 or an address of their block is in use",
+                "no action is needed yet. These objects are not repaired while an opt-out covers \
+                 them or while an address in their block is in use",
             )],
             Cause::TunnelLeft => restart_calico(
                 self.holders(findings),
-                "releases the tunnel addresses that it does not use",
+                "releases the tunnel addresses that the node no longer uses",
             ),
             Cause::ServiceGone => release_unowned(findings),
             Cause::NodeNotReady => delete_nodes(
                 names(findings),
-                "makes its addresses leaks that can be released",
+                "turns the node's addresses into leaks, which can then be released",
             ),
             Cause::ReservedAllocated => vec![Step::say(
-                "do nothing: the address is not assigned again once its owner has ended",
+                "no action is needed. The address will not be assigned again after its current \
+                 owner releases it",
             )],
-            Cause::OtherIpam => vec![Step::say("do nothing: those pods need no allocation")],
+            Cause::OtherIpam => vec![Step::say(
+                "no action is needed, because these pods do not need a Calico allocation",
+            )],
             Cause::Unknown => Vec::new(),
         }
     }
@@ -155,15 +162,21 @@ impl Remedies<'_> {
 
     fn repair(&self, text: &str) -> Step {
         if self.is_repaired_by_operator() {
-            return Step::say("wait: the operator corrects this after its next audits");
+            return Step::say(
+                "wait for the operator, which repairs these objects after its next consistency \
+                 checks",
+            );
         }
         let text = match self.facts.operator {
             OperatorPresence::Present(state) if !state.enforces || !state.repairs_index => format!(
-                "{text}, as the operator does only with `mode: enforce` and `gc.indexRepair: repair`"
+                "{text}. The operator does this automatically only with `mode: enforce` and \
+                 `gc.indexRepair: repair`"
             ),
             _ => text.into(),
         };
-        Step::run(text, changes::repair()).with_effect("waits 15 minutes for its second read")
+        Step::run(text, changes::repair()).with_effect(
+            "command waits 15 minutes to confirm the findings before it changes anything",
+        )
     }
 
     /// The files of a node are unknown, so only a person can give Calico precedence there.
@@ -175,7 +188,7 @@ impl Remedies<'_> {
             _ => Affected::of(nodes).phrase(3),
         };
         let mut steps = vec![Step::see(
-            format!("find out which plugin is meant to serve {place}"),
+            format!("find out which CNI plugin should be used on {place}"),
             runbooks::OTHER_PLUGIN,
         )];
         let mut pods = self.pods_of(findings);
@@ -188,8 +201,11 @@ impl Remedies<'_> {
         });
         steps.extend(self.restart(Restart {
             pods,
-            effect: "gives each new pod an address from Calico",
-            condition: Some("Calico is meant, and its file is now the first in /etc/cni/net.d"),
+            effect: "gives each replacement pod an address from Calico",
+            condition: Some(
+                "the node should use Calico, and that Calico's configuration is now the first file \
+                 in /etc/cni/net.d",
+            ),
             ..Restart::default()
         }));
         steps
@@ -203,7 +219,7 @@ impl Remedies<'_> {
             None => kind.to_lowercase(),
         };
         let edit = changes::edit().value(resource);
-        let text = "correct the object; until then, nothing related to it is released";
+        let text = "correct the object. Until you do, no address related to the object is released";
         match finding.object.name.split_once('/') {
             _ if finding.object.name.ends_with('?') => Step::say(text),
             Some((namespace, name)) => {
@@ -216,8 +232,8 @@ impl Remedies<'_> {
 
 fn describe((namespace, name): &(String, String)) -> Step {
     Step::run(
-        "find what makes the sandbox fail, and correct it; once the pod is deleted, its addresses \
-         are leaks that can be released",
+        "find out why the pod's sandbox fails, and fix the cause. After the pod is deleted, its \
+         addresses become leaks and can be released",
         Command::kubectl("describe pod -n")
             .value(namespace)
             .value(name),
@@ -228,7 +244,9 @@ fn describe((namespace, name): &(String, String)) -> Step {
 fn delete_nodes(nodes: BTreeSet<&str>, effect: &str) -> Vec<Step> {
     first_steps(nodes.into_iter().map(|node| {
         let delete = changes::delete_node(node);
-        let that = format!("the machine of {node} is gone for good, and not just down");
+        let that = format!(
+            "the machine behind node {node} has been permanently removed and is not just down"
+        );
         Step::run(format!("delete Node {node}"), delete)
             .with_effect(effect)
             .after_checking(that)
@@ -239,8 +257,14 @@ fn free_node_addresses(findings: &[&AnyFinding]) -> Vec<Step> {
     let stuck = of_kind(findings, AnyFindingKind::TunnelMissing);
     let mut dead = names(&of_kind(findings, AnyFindingKind::NodeNotReady));
     dead.extend(stuck.iter().flat_map(|f| &f.nodes).map(String::as_str));
-    let mut steps = delete_nodes(dead, "leaves its address to the node that has it now");
-    steps.extend(restart_calico(names(&stuck), "lets it start"));
+    let mut steps = delete_nodes(
+        dead,
+        "removes the conflict with the node that now has the same address",
+    );
+    steps.extend(restart_calico(
+        names(&stuck),
+        "lets calico-node start now that the conflict is gone",
+    ));
     steps
 }
 
@@ -248,8 +272,8 @@ fn release_unowned(findings: &[&AnyFinding]) -> Vec<Step> {
     let ips: Vec<_> = findings.iter().copied().filter_map(address).collect();
     first_steps(ips.chunks(MAX_NAMES).map(|ips| {
         Step::run(
-            "release the addresses, as the controller `loadbalancer` of calico-kube-controllers \
-             would if it ran",
+            "release the addresses manually. The `loadbalancer` controller of \
+             calico-kube-controllers normally does this when it is running",
             changes::release().words("--unowned").values(ips),
         )
     }))

@@ -41,57 +41,59 @@ fn wording(cause: &Cause) -> Option<Wording> {
             PoolsOverlap,
             Conflicts,
             Conflict,
-            "pool overlaps a pool with another block size, so an address can be assigned twice",
+            "pool overlaps a pool with a different block size, so an address can be assigned twice",
             "pools overlap and have different block sizes, so an address can be assigned twice"
         ),
         Cause::PoolsShareBlocks => wording!(
             PoolsShareBlocks,
             Pools,
             Bookkeeping,
-            "pool overlaps another pool, and shares its blocks",
-            "pools overlap, and share their blocks"
+            "pool overlaps another pool and shares blocks with it",
+            "pools overlap and share blocks"
         ),
         Cause::BlockSize => wording!(
             BlockSizeMismatch,
             Conflicts,
             Conflict,
-            "pool has blocks of another size, and can assign their addresses twice",
-            "pools have blocks of another size, and can assign their addresses twice"
+            "pool contains blocks that do not match its block size, so their addresses can be \
+             assigned twice",
+            "pools contain blocks that do not match their block size, so the addresses in those \
+             blocks can be assigned twice"
         ),
         Cause::SharedAddress => wording!(
             SharedAddress,
             Conflicts,
             Conflict,
-            "address is used by somebody who does not own it",
-            "addresses are used by somebody who does not own them"
+            "address is used by a pod or tunnel that it is not allocated to",
+            "addresses are used by pods or tunnels that they are not allocated to"
         ),
         Cause::Unreserved => wording!(
             UsedUnreserved,
             Conflicts,
             Conflict,
-            "address of a pod that bypasses IPAM is not reserved",
-            "addresses of pods that bypass IPAM are not reserved"
+            "address is used by a pod that bypasses IPAM, but is not reserved",
+            "addresses are used by pods that bypass IPAM, but are not reserved"
         ),
         Cause::UnreservedOnForeignNode => wording!(
             UsedUnreserved,
             Conflicts,
             Conflict,
-            "address on a node that another plugin still serves is not reserved",
-            "addresses on nodes that another plugin still serves are not reserved"
+            "address is used on a node that still runs another CNI plugin, but is not reserved",
+            "addresses are used on nodes that still run another CNI plugin, but are not reserved"
         ),
         Cause::NodeBlock => wording!(
             BlockContainsNodes,
             Pools,
             Risk,
-            "pool has a block whose route covers the address of a node",
-            "pools have blocks whose routes cover addresses of nodes"
+            "pool has a block whose route covers a node's IP address",
+            "pools have blocks whose routes cover node IP addresses"
         ),
         Cause::NodeBlockWithoutPool => wording!(
             BlockContainsNodes,
             Pools,
             Risk,
-            "block of a deleted pool still has a route that covers the address of a node",
-            "blocks of deleted pools still have routes that cover addresses of nodes"
+            "block from a deleted pool still has a route that covers a node's IP address",
+            "blocks from deleted pools still have routes that cover node IP addresses"
         ),
         Cause::DeletingPool(_) => wording!(
             DeletingPool,
@@ -104,43 +106,43 @@ fn wording(cause: &Cause) -> Option<Wording> {
             NodeAddressUsed,
             Conflicts,
             Conflict,
-            "address of a node is also that of a pod or tunnel",
-            "addresses of nodes are also those of pods or tunnels"
+            "node IP address is also used by a pod or tunnel",
+            "node IP addresses are also used by pods or tunnels"
         ),
         Cause::NodeNetwork { is_hit: false } => wording!(
             PoolContainsNodes,
             Pools,
             Risk,
-            "pool overlaps the network of the nodes",
-            "pools overlap the network of the nodes"
+            "pool overlaps the node network",
+            "pools overlap the node network"
         ),
         Cause::ServiceNetwork { is_hit: true } => wording!(
             ServiceAddressUsed,
             Conflicts,
             Conflict,
-            "address of a Service is also that of a pod or tunnel",
-            "addresses of Services are also those of pods or tunnels"
+            "Service IP address is also used by a pod or tunnel",
+            "Service IP addresses are also used by pods or tunnels"
         ),
         Cause::ServiceNetwork { is_hit: false } => wording!(
             PoolContainsServices,
             Pools,
             Risk,
-            "pool can assign the addresses of Services",
-            "pools can assign the addresses of Services"
+            "pool can assign addresses that Services already use",
+            "pools can assign addresses that Services already use"
         ),
         Cause::BlocksOverlap => wording!(
             BlocksOverlap,
             Conflicts,
             Conflict,
-            "block lies in another, so both can assign the same address",
-            "blocks lie in others, so both can assign the same address"
+            "block is contained in another block, so an address can be assigned twice",
+            "blocks are contained in other blocks, so an address can be assigned twice"
         ),
         Cause::StrictAffinityRequired => wording!(
             StrictAffinityRequired,
             Nodes,
             Outage,
-            "Windows node gets no address without strict affinity",
-            "Windows nodes get no address without strict affinity"
+            "Windows node cannot get addresses because strict affinity is off",
+            "Windows nodes cannot get addresses because strict affinity is off"
         ),
         Cause::NodeAddressTaken => wording!(
             NodeAddressTaken,
@@ -153,22 +155,22 @@ fn wording(cause: &Cause) -> Option<Wording> {
             TunnelWithoutRoom,
             Nodes,
             Outage,
-            "node gets no address for its tunnel",
-            "nodes get no address for their tunnels"
+            "node cannot get a tunnel address",
+            "nodes cannot get a tunnel address"
         ),
         Cause::TunnelMissing => wording!(
             TunnelMissing,
             Nodes,
             Risk,
-            "node lacks its tunnel address, so its pods may be cut off",
-            "nodes lack their tunnel addresses, so their pods may be cut off"
+            "node has no tunnel address, so its pods may be unreachable",
+            "nodes have no tunnel address, so their pods may be unreachable"
         ),
         Cause::OtherPlugin => wording!(
             OtherPlugin,
             Nodes,
             Risk,
-            "node seems to be served by another CNI plugin than Calico",
-            "nodes seem to be served by another CNI plugin than Calico"
+            "node appears to use a CNI plugin other than Calico",
+            "nodes appear to use a CNI plugin other than Calico"
         ),
         Cause::DisabledPool(_) => wording!(
             DisabledPool,
@@ -202,15 +204,15 @@ fn wording(cause: &Cause) -> Option<Wording> {
             SandboxesLeft,
             Pods,
             Risk,
-            "pod takes a further address with each failed sandbox",
-            "pods take a further address with each failed sandbox"
+            "pod consumes another address each time its sandbox fails",
+            "pods consume another address each time their sandboxes fail"
         ),
         Cause::NodeNameUnknown => wording!(
             NodeNameUnknown,
             Nodes,
             Risk,
-            "node is named by allocations of running pods, but does not exist",
-            "nodes are named by allocations of running pods, but do not exist"
+            "node name appears in the allocations of running pods, but no such Node exists",
+            "node names appear in the allocations of running pods, but no such Nodes exist"
         ),
         Cause::BlockInvalid => wording!(
             BlockInvalid,
@@ -223,15 +225,15 @@ fn wording(cause: &Cause) -> Option<Wording> {
             Index,
             Conflicts,
             Bookkeeping,
-            "IPAM object contradicts the others",
-            "IPAM objects contradict the others"
+            "IPAM object is inconsistent",
+            "IPAM objects are inconsistent"
         ),
         Cause::IndexKept => wording!(
             IndexKept,
             Conflicts,
             Bookkeeping,
-            "IPAM object needs a repair, but must not be changed",
-            "IPAM objects need a repair, but must not be changed"
+            "IPAM object is inconsistent, but must not be repaired yet",
+            "IPAM objects are inconsistent, but must not be repaired yet"
         ),
         Cause::TunnelLeft => wording!(
             TunnelLeft,
@@ -251,15 +253,15 @@ fn wording(cause: &Cause) -> Option<Wording> {
             NodeNotReady,
             Nodes,
             Bookkeeping,
-            "node is not ready, and keeps its addresses",
-            "nodes are not ready, and keep their addresses"
+            "node is not ready and still has addresses allocated",
+            "nodes are not ready and still have addresses allocated"
         ),
         Cause::Borrowing(_) => wording!(
             NodeBorrows,
             Nodes,
             Risk,
-            "node borrows addresses, because no block is left for it",
-            "nodes borrow addresses, because no block is left for them"
+            "node borrows addresses from other nodes because it cannot get a new block",
+            "nodes borrow addresses from other nodes because they cannot get new blocks"
         ),
         Cause::EmptyBlock => wording!(
             EmptyBlock,
@@ -291,10 +293,10 @@ impl Remedies<'_> {
         };
         Some(match (cause, count) {
             (Cause::NodeAddressTaken, 1) => {
-                problem.with_detail("a Node that is not ready has its address")
+                problem.with_detail("another Node, which is not ready, has the same IP address")
             }
             (Cause::NodeAddressTaken, _) => {
-                problem.with_detail("Nodes that are not ready have their addresses")
+                problem.with_detail("other Nodes, which are not ready, have the same IP addresses")
             }
             _ => problem,
         })

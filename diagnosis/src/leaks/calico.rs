@@ -144,13 +144,13 @@ fn has_pod(cache: &Inventory) -> bool {
 pub(super) fn switch_off(operator: &OperatorPresence) -> Step {
     if operator.state().is_some_and(OperatorState::writes) {
         Step::say(
-            "stop Calico's own controller from releasing leaks, as docs/migration.md describes: it \
-             does not heed what holds them back",
+            "stop calico-kube-controllers from releasing leaks, because it ignores the operator's \
+             safeguards. See docs/migration.md",
         )
     } else {
         Step::say(
-            "leave Calico's own controller on until an operator works in enforce mode, or nothing \
-             releases leaks; docs/migration.md describes how that takes over",
+            "keep calico-kube-controllers releasing leaks until the operator is running in enforce \
+             mode. Otherwise, nothing would release leaks. See docs/migration.md for the takeover",
         )
     }
 }

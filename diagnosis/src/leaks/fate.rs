@@ -44,32 +44,40 @@ impl Fate {
         match self {
             Self::Released => "the operator releases leaks after their grace period",
             Self::UnreadOperator => {
-                "the operator is set to release leaks, but it is unknown whether it does"
+                "the operator is configured to release leaks, but its state could not be read"
             }
-            Self::Calico => "Calico's own controller releases leaks after its grace period",
+            Self::Calico => "calico-kube-controllers releases leaks after its grace period",
             Self::CalicoAgeUnknown => {
-                "Calico's own controller should release leaks, but their age is unknown, so it \
-                 may be failing"
+                "calico-kube-controllers should release leaks, but it may be failing (this cannot \
+                 be checked, as the age of the leaks is unknown)"
             }
             Self::CalicoLate => {
-                "calico-kube-controllers has left leaks for more than twice its grace period, so \
-                 it may be failing"
+                "calico-kube-controllers may be failing, as it has not released leaks that are \
+                 older than twice its grace period"
             }
             Self::Breaker => "the operator's circuit breaker holds back releases",
-            Self::NoGracePeriod => "with a leak grace period of 0, the operator keeps leaks",
-            Self::Audit => "the operator is in audit mode, and releases nothing",
-            Self::Paused => "the operator is paused, and releases nothing",
-            Self::Stopped => "the operator is stopped or fails, and releases nothing",
-            Self::NoOperator => "no operator is installed that would release leaks",
-            Self::UnknownOperator => "leaks stay unless an operator runs in enforce mode",
+            Self::NoGracePeriod => {
+                "the operator's leak grace period is 0, which turns off releases on existing nodes"
+            }
+            Self::Audit => "the operator is in audit mode and does not release addresses",
+            Self::Paused => "the operator is paused and does not release addresses",
+            Self::Stopped => "the operator is stopped or failing and does not release addresses",
+            Self::NoOperator => "no operator is installed to release leaks automatically",
+            Self::UnknownOperator => {
+                "the operator releases leaks only if it is running in enforce mode"
+            }
             Self::UnknownOperatorBreaker => {
-                "even in enforce mode, an operator's circuit breaker holds back so many releases"
+                "the operator's circuit breaker would by default hold back this many releases, \
+                 even in enforce mode"
             }
-            Self::MassDeparture => "so many nodes are gone that it may be a mistake",
+            Self::MassDeparture => {
+                "so many nodes were deleted that the deletion may have been a mistake"
+            }
             Self::NodeNotReady => {
-                "a node that is not ready keeps its leaks, as their containers may still run"
+                "leaks are not released while their node is not ready, as the containers may still \
+                 be running"
             }
-            Self::Kept => "a rule or an opt-out forbids the release",
+            Self::Kept => "a safety rule or an opt-out prevents the release",
         }
     }
 

@@ -20,7 +20,7 @@ impl Forecast<'_> {
         let leaks = quantity(counted.due, "leak", "leaks");
         let values = proposed_values(counted.due, self.now);
         let text =
-            format!("permit the operator to release {leaks}, with the chart values {values}");
+            format!("permit the operator to release {leaks} by setting the Helm values {values}");
         Some(Step::see(text, runbooks::PERMIT).after_checking(self.breaker_condition(counted)))
     }
 

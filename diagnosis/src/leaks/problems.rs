@@ -49,7 +49,8 @@ impl Forecast<'_> {
             if matches!(fate, Fate::NodeNotReady | Fate::Calico)
                 && leaks.iter().copied().any(&is_missed)
             {
-                let why = "pods lack room in the pool of these addresses";
+                let why = "the pool that contains these addresses does not have enough free \
+                    addresses for pods";
                 problem.evidence.push(why.into());
             }
             problems.push(problem);
@@ -66,7 +67,14 @@ impl Forecast<'_> {
         let reason = fate.reason();
         let detail = match despite_hold {
             0 => reason.to_owned(),
-            count => format!("{reason}, but Calico's own controller releases {count}"),
+            count => {
+                let which = match leaks.len() {
+                    1 => "the address".to_owned(),
+                    all if all == count => "the addresses".to_owned(),
+                    _ => format!("{count} of the addresses"),
+                };
+                format!("{reason}. However, calico-kube-controllers will release {which} anyway")
+            }
         };
         let severity = if despite_hold > 0 && fate == Fate::NodeNotReady {
             Severity::Risk
@@ -75,7 +83,7 @@ impl Forecast<'_> {
         };
         let evidence = if fate == Fate::NodeNotReady {
             let nodes = Affected::of(self.unready_nodes(leaks));
-            vec![format!("not ready: {}", nodes.phrase(3))]
+            vec![format!("nodes that are not ready: {}", nodes.phrase(3))]
         } else {
             let obstacles = leaks.iter().filter_map(|leak| leak.obstacle);
             let reasons: BTreeSet<_> = obstacles.map(Obstacle::reason).collect();

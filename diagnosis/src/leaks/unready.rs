@@ -12,13 +12,17 @@ const MAX_NODES: usize = 3;
 pub(super) fn steps(nodes: &BTreeSet<&str>) -> Vec<Step> {
     let named = || nodes.iter().take(MAX_NODES);
     let mut steps = vec![Step::run(
-        "repair the node, whose kubelet then ends the containers; see why it is not ready",
+        "find out why the node is not ready, and fix it so that its kubelet can stop the \
+         containers",
         Command::kubectl("describe node").values(named()),
     )];
     for node in named() {
         let taint = changes::declare_out_of_service(node);
-        let text = format!("declare {node} out of service until it runs again");
-        let is_off = format!("the machine of {node} is switched off, and not just unreachable");
+        let text = format!(
+            "if node {node} is shut down, mark it as out of service until it is running again"
+        );
+        let is_off =
+            format!("the machine behind node {node} is powered off and not just unreachable");
         steps.push(Step::run(text, taint).after_checking(is_off));
     }
     if nodes.len() > MAX_NODES {

@@ -32,10 +32,18 @@ impl Young {
         let until = to_rfc3339(self.until);
         if self.are_all {
             return format!(
-                "from {until} on, {text}; until then, a pod may still report an address"
+                "wait until {until}, in case a pod is still starting with a newly allocated \
+                 address. Then {text}"
             );
         }
-        let count = quantity(self.count, "new address", "new addresses");
-        format!("{text}; from {until} on, repeat this for {count} that a pod may still report")
+        let count = quantity(
+            self.count,
+            "recently allocated address",
+            "recently allocated addresses",
+        );
+        format!(
+            "{text}. Run the command again after {until} to release {count} that a starting pod \
+             may still report"
+        )
     }
 }

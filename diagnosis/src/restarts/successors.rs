@@ -45,18 +45,24 @@ impl Obstacle {
     pub(super) fn step(self, pods: &str) -> Step {
         let why = match self {
             Self::VirtualMachine => {
-                let text = format!("do not delete {pods}, where a virtual machine runs");
+                let text =
+                    format!("do not delete {pods}, because that would stop a virtual machine");
                 return Step::see(text, runbooks::VMS);
             }
             Self::NewPodsWait => {
-                let text = format!("do not delete {pods} yet. First find out why new pods wait");
+                let text =
+                    format!("do not delete {pods} yet. First find out why new pods cannot start");
                 return Step::run(text, Command::ipamctl("stuck"));
             }
-            Self::FixedAddress => "the annotation ipAddrs or ipAddrsNoIpam must change first",
-            Self::InvalidRequest => "an annotation would keep a new pod from starting",
-            Self::Static => "kubectl deletes only the mirror of a static pod",
-            Self::NodeNotReady => "a node that is not ready would hold up the successor",
-            Self::OwnsSharedAddress => "that would free another address that is used twice",
+            Self::FixedAddress => "the ipAddrs or ipAddrsNoIpam annotation must be changed first",
+            Self::InvalidRequest => "an annotation would prevent the replacement pod from starting",
+            Self::Static => {
+                "kubectl can delete only the mirror pod of a static pod, which keeps running"
+            }
+            Self::NodeNotReady => "a node that is not ready would block the replacement pod",
+            Self::OwnsSharedAddress => {
+                "the deletion would free an address that another pod or tunnel also uses"
+            }
         };
         Step::see(
             format!("do not delete {pods}, because {why}"),
@@ -76,10 +82,10 @@ impl fmt::Display for RolloutHarm<'_> {
         match self {
             Self::FreesSharedAddress(pod) => write!(
                 f,
-                "the end of {pod} would free an address that is used twice"
+                "deleting pod {pod} would free an address that another pod or tunnel also uses"
             ),
             Self::NoAddressForReplacement(pod) => {
-                write!(f, "the successor of {pod} would get no address")
+                write!(f, "the replacement for pod {pod} would not get an address")
             }
         }
     }

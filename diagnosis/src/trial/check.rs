@@ -55,31 +55,37 @@ impl fmt::Display for Harm {
             Self::Exposes(users) => {
                 let users = users
                     .iter()
-                    .map(|(ip, user)| format!("{ip} of {}", user.name));
+                    .map(|(ip, user)| format!("{ip} ({})", user.name));
                 let users = Affected::of(users).phrase(NAMED);
-                write!(f, "would let pods get addresses that are in use: {users}")
+                write!(
+                    f,
+                    "would let pods get addresses that are already in use: {users}"
+                )
             }
             Self::LastRoom(losers) => {
                 let mut nodes: Vec<_> = losers.iter().map(|loser| &loser.shortfall.node).collect();
                 nodes.sort_unstable();
                 nodes.dedup();
                 let nodes = Affected::of(nodes).phrase(NAMED);
-                write!(f, "would take the last room from pods on {nodes}")
+                write!(f, "would leave no free address for new pods on {nodes}")
             }
             Self::OverlapsPool(pool) => write!(f, "would overlap pool {pool}"),
             Self::OverlapsBlock { block, size } => {
-                write!(f, "would overlap block {block} with blocks of size {size}")
+                write!(
+                    f,
+                    "would overlap block {block}, which does not match the block size {size}"
+                )
             }
             Self::NewFamily { family, nodes } => write!(
                 f,
-                "would make the Tigera operator request an IPv{} address for every new pod, and \
-                 pods on {} would get none",
+                "would make the Tigera operator request an IPv{} address for every new pod, which \
+                 pods on {} could not get",
                 family.number(),
                 Affected::of(nodes).phrase(NAMED)
             ),
             Self::NotForPods => f.write_str(
-                "may hand out the addresses of another network: it has neither blocks nor pods, \
-                 like a pool that only exempts a network from NAT",
+                "may assign addresses that belong to another network. The pool has no blocks and \
+                 no pods, so it may exist only to exempt that network from NAT",
             ),
         }
     }
@@ -90,21 +96,21 @@ impl Harm {
     fn way_out(&self) -> &'static str {
         match self {
             Self::Exposes(_) => {
-                "use another range, or reserve the network of these addresses first"
+                "Use a different range, or first reserve the network that contains these addresses"
             }
-            Self::LastRoom(_) => "first add a pool that these pods can use",
+            Self::LastRoom(_) => "First add a pool that these pods can use",
             Self::OverlapsPool(_) | Self::OverlapsBlock { .. } => {
-                "use another range, or the block size that its blocks have"
+                "Use a different range, or the same block size as the existing blocks"
             }
-            Self::NewFamily { .. } => "first add a pool of that family that serves all pods",
-            Self::NotForPods => "enable it only if you know that it is meant for pods",
+            Self::NewFamily { .. } => "First add a pool of that IP family that all pods can use",
+            Self::NotForPods => "Enable the pool only if you know that it is intended for pods",
         }
     }
 }
 
 /// Why a step is not given: what it would do, and what a person can do instead.
 #[derive(Clone, Debug, thiserror::Error)]
-#[error("{what} is not safe, because it {harm}; {}", harm.way_out())]
+#[error("{what} is not safe, because it {harm}. {}", harm.way_out())]
 pub struct Refusal {
     what: String,
     pub(crate) harm: Harm,
@@ -113,19 +119,25 @@ pub struct Refusal {
 impl Refusal {
     pub(super) fn new(change: &Change, harm: Harm) -> Self {
         let what = match change {
-            Change::Cool | Change::Release(_) | Change::FreeBlocks(_) => "a release".into(),
-            Change::Adopt => "an adoption".into(),
-            Change::AddPool(pool) => format!("a pool of {}", pool.cidr),
+            Change::Cool | Change::Release(_) | Change::FreeBlocks(_) => {
+                "releasing the addresses".into()
+            }
+            Change::Adopt => "adopting the addresses".into(),
+            Change::AddPool(pool) => format!("adding a pool with the CIDR {}", pool.cidr),
             Change::Enable(pool) | Change::Reopen(pool) => format!("enabling pool {pool}"),
             Change::Disable { pool, .. } => format!("disabling pool {pool}"),
             Change::Delete(pool) => format!("deleting pool {pool}"),
             Change::Reserve { nets, .. } => {
                 format!("reserving {}", Affected::of(nets).phrase(NAMED))
             }
-            Change::Configure(Setting::StrictAffinity(true)) => "strict affinity".into(),
-            Change::Configure(Setting::StrictAffinity(false)) => "borrowing".into(),
-            Change::Configure(Setting::BlockLimit(_)) => "another limit of blocks".into(),
-            Change::Configure(Setting::PermitNewBlocks) => "permitting new blocks".into(),
+            Change::Configure(Setting::StrictAffinity(true)) => "turning on strict affinity".into(),
+            Change::Configure(Setting::StrictAffinity(false)) => {
+                "turning off strict affinity".into()
+            }
+            Change::Configure(Setting::BlockLimit(_)) => "changing the block limit".into(),
+            Change::Configure(Setting::PermitNewBlocks) => {
+                "turning on automatic block allocation".into()
+            }
         };
         Self { what, harm }
     }

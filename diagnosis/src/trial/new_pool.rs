@@ -201,7 +201,7 @@ impl NewPool {
             return "in a network that is routed to the cluster".into();
         }
         format!(
-            "within kube-proxy's cluster CIDR (to widen that, see {})",
+            "within kube-proxy's cluster CIDR (to extend it, see {})",
             runbooks::ADD_POOL
         )
     }
@@ -221,23 +221,27 @@ impl NewPool {
         let version = self.family().number();
         match self.range {
             Range::Unused => {
-                let text =
-                    format!("add a pool for IPv{version}, with the steps that this check prints");
+                let text = format!(
+                    "add an IPv{version} pool. This command only checks the range and prints the \
+                     steps"
+                );
                 let prefix = self.cidr.prefix_len();
                 Step::run(text, self.check_command()).after_checking(format!(
-                    "CIDR is an unused /{prefix} or larger {}",
+                    "CIDR is an unused /{prefix} or larger range {}",
                     self.place()
                 ))
             }
             Range::OfDeleted { remains, is_block } => {
                 let options = if is_block {
-                    "its nodeSelector, if any, with --pool-selector"
+                    "If that pool had a nodeSelector, pass it with --pool-selector"
                 } else {
-                    "its block size with --block-size, and any nodeSelector with --pool-selector"
+                    "Pass that pool's block size with --block-size, and its nodeSelector, if it \
+                     had one, with --pool-selector"
                 };
-                let text = "create the pool again, with the steps that this check prints";
+                let text = "recreate the deleted pool. This command only checks the range and \
+                    prints the steps";
                 Step::run(text, self.check_command()).after_checking(format!(
-                    "CIDR is that of the deleted pool, which contained {remains}; add {options}"
+                    "CIDR is the range of the deleted pool, which contained {remains}. {options}"
                 ))
             }
             Range::Chosen => self
@@ -252,7 +256,7 @@ impl NewPool {
             name, cidr, pool, ..
         } = self;
         let state = if pool.disabled {
-            ", at first disabled"
+            ", initially disabled"
         } else {
             ""
         };
@@ -263,15 +267,16 @@ impl NewPool {
             );
             return match model_of(facts.pools, name, self.family()) {
                 Some(_) => step,
-                None => {
-                    step.after_checking("it needs the encapsulation and NAT of the other pools")
-                }
+                None => step.after_checking(
+                    "the new pool should have the same encapsulation and NAT settings as the other \
+                     pools",
+                ),
             };
         }
         let text = format!(
-            "create pool {name} with cidr {cidr}, blockSize {}, nodeSelector `{}` and disabled {}. \
-             No pool shows which encapsulation and NAT it needs, so use its original manifest, or \
-             the template",
+            "create pool {name} with cidr {cidr}, blockSize {}, nodeSelector `{}` and disabled set \
+             to {}. Its encapsulation and NAT settings cannot be inferred from other pools, so use \
+             its original manifest or the template in the runbook",
             pool.block_size, pool.node_selector, pool.disabled
         );
         Step::see(text, runbooks::LOST_POOL)
@@ -282,11 +287,14 @@ impl NewPool {
         let cidr = self.cidr;
         let is_unused = match facts.unseen_users() {
             Some(unseen) => {
-                format!("nothing outside the cluster and no {unseen} that was not read uses {cidr}")
+                format!(
+                    "nothing outside the cluster uses {cidr}, and that no {unseen} uses it either, \
+                     as not all of them could be checked"
+                )
             }
             None => format!("nothing outside the cluster uses {cidr}"),
         };
-        [is_unused, format!("it lies {}", self.place())]
+        [is_unused, format!("the range is {}", self.place())]
     }
 
     /// Returns the IPPool as a line of JSON.

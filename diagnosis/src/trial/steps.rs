@@ -8,12 +8,13 @@ use ipnet::IpNet;
 
 use super::{Change, Harm, Setting, Trial};
 use crate::machines::stranded_machines;
+use crate::step::capitalized;
 use crate::unprotected::adoption_step;
 use crate::{Affected, Command, Facts, Step, changes};
 
 /// Where the Tigera operator has its list of pools.
 pub(crate) const POOL_LIST: &str =
-    "spec.calicoNetwork.ipPools of the Installation, or the Helm values that it comes from";
+    "spec.calicoNetwork.ipPools of the Installation (or the Helm values that generate it)";
 
 /// Selector by which a pool is closed where it cannot be disabled.
 const NO_NODE: &str = "!all()";
@@ -26,7 +27,7 @@ pub(crate) fn serves_only_by_name(pool: &Pool) -> bool {
 /// Returns the text of a protective step, with the cost that the step is worth.
 pub(crate) fn despite(text: &str, cost: Option<&Harm>) -> String {
     match cost {
-        Some(harm) => format!("{text}, although that {harm}"),
+        Some(harm) => format!("{text}, even though this {harm}"),
         None => text.into(),
     }
 }
@@ -48,12 +49,12 @@ pub(crate) fn edit_pool(facts: &Facts<'_>, pool: &str, text: &str) -> Step {
 /// Returns the step that has `simulate` try the reservation of `what`. Without `nets`, a person must
 /// supply the range.
 pub(crate) fn check_reservation(what: &str, nets: &[IpNet]) -> Step {
-    let text = format!("reserve {what}, with the command that this prints");
+    let text = format!("reserve {what}. This command only checks the range and prints the steps");
     if nets.is_empty() {
         let simulate = Command::simulate_reservation();
         return Step::run(text, simulate)
-            .after_checking("CIDR is that range")
-            .with_effect("protects its future addresses, too");
+            .after_checking("CIDR is the range that you want to reserve")
+            .with_effect("also protects addresses that the network assigns later");
     }
     let nets: Vec<_> = nets.iter().map(IpNet::to_string).collect();
     Step::run(
@@ -113,7 +114,8 @@ impl Trial<'_> {
         match change {
             Change::Cool | Change::Release(_) | Change::FreeBlocks(_) => Vec::new(),
             Change::Adopt => {
-                let text = "allocate the addresses that are in use, but count as free";
+                let text = "allocate the addresses that are in use but that Calico IPAM considers \
+                    unallocated";
                 vec![adoption_step(
                     despite(text, cost),
                     self.subject.are_pods_read(),
@@ -123,7 +125,9 @@ impl Trial<'_> {
             Change::Enable(pool) => {
                 let mut conditions = vec![format!("pool {pool} is not being drained")];
                 if let Some(unseen) = facts.unseen_users() {
-                    conditions.push(format!("no {unseen} that was not read uses its range"));
+                    conditions.push(format!(
+                        "no {unseen} uses the pool's range, as not all of them could be checked"
+                    ));
                 }
                 let mut steps = self.enable(pool);
                 steps[0].conditions = conditions;
@@ -146,7 +150,7 @@ impl Trial<'_> {
             format!("set {setting} for {cidr} in {POOL_LIST}"),
             edit_installation(),
         )
-        .with_effect("keeps the Tigera operator from undoing the change")
+        .with_effect("prevents the Tigera operator from reverting the change")
     }
 
     /// The Tigera operator changes a pool only through Calico's API server, which may be missing or
@@ -156,8 +160,8 @@ impl Trial<'_> {
         if !facts.can_disable(pool) {
             let edit = changes::edit().value(facts.pool_object(pool));
             return vec![
-                self.set_in_installation(pool, "the earlier nodeSelector"),
-                Step::run("set the same selector in the pool", edit),
+                self.set_in_installation(pool, "the previous nodeSelector"),
+                Step::run("set the same nodeSelector on the IPPool", edit),
             ];
         }
         let first = facts
@@ -184,14 +188,15 @@ impl Trial<'_> {
                 .is_managed(pool)
                 .then(|| self.set_in_installation(pool, &setting)),
         );
-        steps.push(Step::run("disable the pool", command));
+        steps.push(Step::run(format!("disable pool {pool}"), command));
         let stranded = self
             .cidr_of(pool)
             .and_then(|cidr| stranded_machines(facts.cache, cidr));
         if let Some(warning) = stranded {
-            steps[0]
-                .conditions
-                .push(format!("the machines can wait: {warning}"));
+            steps[0].conditions.push(format!(
+                "virtual machine downtime is acceptable. {}",
+                capitalized(&warning)
+            ));
         }
         steps
     }
@@ -201,14 +206,14 @@ impl Trial<'_> {
         match self.cidr_of(pool) {
             Some(cidr) if facts.is_managed(pool) => {
                 let text = format!(
-                    "remove {cidr} from {POOL_LIST}. Keep the list, even if it is empty. The Tigera \
-                     operator then deletes the pool"
+                    "remove {cidr} from {POOL_LIST}, but keep the list even if it becomes empty. \
+                     The Tigera operator then deletes the pool"
                 );
                 Step::run(text, edit_installation())
             }
             _ => {
                 let command = changes::delete_pool(&facts.pool_object(pool));
-                Step::run("delete the pool", command)
+                Step::run(format!("delete pool {pool}"), command)
             }
         }
     }
@@ -244,7 +249,8 @@ impl Trial<'_> {
                     facts.resource(ConfigKind::plural(facts.group))
                 );
                 (
-                    "permit new blocks",
+                    "set `autoAllocateBlocks` to true so that nodes can claim new blocks"
+                        .to_owned(),
                     changes::set_field(&object, "autoAllocateBlocks", true.into()),
                 )
             }
@@ -255,14 +261,18 @@ impl Trial<'_> {
                 } else {
                     ""
                 };
-                ("raise the limit", raise.words(strict))
+                let mut text = format!("raise `maxBlocksPerHost` to {limit}");
+                if is_switched {
+                    text += " and turn on strict affinity";
+                }
+                (text, raise.words(strict))
             }
             Setting::StrictAffinity(true) => (
-                "switch strict affinity on",
+                "turn on strict affinity".to_owned(),
                 changes::set_strict_affinity(true),
             ),
             Setting::StrictAffinity(false) => (
-                "switch strict affinity off",
+                "turn off strict affinity".to_owned(),
                 changes::set_strict_affinity(false),
             ),
         };
@@ -270,6 +280,6 @@ impl Trial<'_> {
         if !(is_switched && after.strict_affinity) {
             return step;
         }
-        step.after_checking("each future node can get a block: none may borrow then")
+        step.after_checking("every future node can get a block without borrowing")
     }
 }

@@ -30,17 +30,20 @@ impl Cause {
                 of_namespace: true, ..
             } => {
                 let command = changes::edit().words("namespace").value(pod.namespace);
-                vec![Step::run("correct the annotation", command)]
+                vec![Step::run("correct the namespace's annotation", command)]
             }
             Self::InvalidAnnotation { .. } => {
-                vec![edit_pod(pod, "correct the annotation of the pod")]
+                vec![edit_pod(pod, "correct the pod's annotation")]
             }
             Self::RejectedAnnotation { .. } => {
                 vec![edit_pod(pod, "remove the annotation from the pod")]
             }
             Self::NodeMissing(_) => vec![
-                end_pod(pod, "delete the pod, so that it is scheduled again")
-                    .after_checking(format!("the machine of node {node} is gone")),
+                end_pod(
+                    pod,
+                    "delete the pod so that a replacement can be scheduled on another node",
+                )
+                .after_checking(format!("the machine behind node {node} no longer exists")),
             ],
             Self::NodeNotReady => vec![Step::run(
                 "see why the node is not ready",
@@ -52,7 +55,7 @@ impl Cause {
             } => vec![
                 read_events(pod),
                 Step::see(
-                    "if they report an error of Calico's IPAM",
+                    "if the Events report a Calico IPAM error, follow the runbook",
                     runbooks::NO_ADDRESS,
                 ),
             ],
@@ -71,7 +74,10 @@ impl Cause {
             Self::FixedAddress { ip, obstacle } => obstacle.steps(forecast, pod, *ip),
             Self::OldSandbox(ip) => release_old_sandbox(facts, pod, *ip),
             Self::SandboxesLeft { .. } => vec![
-                describe(pod, "find the cause in the events of the pod"),
+                describe(
+                    pod,
+                    "check the pod's Events to find out why its sandbox fails",
+                ),
                 explain(
                     "see which addresses can be released",
                     format!("pod/{}/{}", pod.namespace, pod.name),
@@ -80,28 +86,27 @@ impl Cause {
             Self::Stalled { .. } => vec![
                 read_events(pod),
                 Step::see(
-                    format!(
-                        "look for errors of the CNI plugin in the kubelet's log on node {node}"
-                    ),
+                    format!("look for CNI plugin errors in the kubelet log on node {node}"),
                     runbooks::NO_ADDRESS,
                 ),
             ],
             Self::ReadsLockedGroup => vec![Step::run(
                 format!(
-                    "see whether Calico's migration waits for you ({})",
+                    "check whether Calico's migration to native v3 CRDs requires action from you \
+                     (see {})",
                     runbooks::MIGRATION
                 ),
                 Command::kubectl("get datastoremigrations"),
             )],
             Self::OtherNetwork { pools: Some(_), .. } => vec![Step::run(
-                "see how full that is, and how much is leaked",
+                "check how full the network's pools are, and how many addresses are leaked",
                 Command::ipamctl("show"),
             )],
             Self::EarlierIpamError | Self::NoFailureReported | Self::EventsUnread => {
                 vec![describe(
                     pod,
-                    "if a cause was just removed, wait for the retry, which the kubelet makes within \
-                 seconds; otherwise read the events of the pod",
+                    "check the pod's Events. If you have just fixed a problem, first wait a few \
+                     seconds for the kubelet to retry",
                 )]
             }
             Self::NodeNotSetUp { .. }
@@ -117,28 +122,33 @@ impl Cause {
 
 impl FixedObstacle {
     fn steps(&self, forecast: &Forecast<'_>, pod: &Pod<'_>, ip: IpAddr) -> Vec<Step> {
-        let correct = format!("correct the annotation {ADDRESSES} of the pod");
+        let correct = format!("correct the pod's {ADDRESSES} annotation");
         match self {
-            Self::Taken => vec![explain("see the cooldown and the waiting pods", ip)],
+            Self::Taken => vec![explain(
+                "check whether the address is in its cooldown or requested by another pod",
+                ip,
+            )],
             Self::OutsidePools | Self::NotForWorkloads { .. } => vec![edit_pod(pod, &correct)],
             Self::InUse { .. } => vec![edit_pod(
                 pod,
                 &format!(
-                    "give the address to only one owner. If this pod replaces the current owner, stop \
-                 that owner first; a Deployment needs the strategy Recreate. Otherwise, {correct}"
+                    "make sure that only one pod requests the address. If this pod replaces the \
+                     current owner, stop that owner first (for a Deployment, use the Recreate \
+                     strategy). Otherwise, {correct}"
                 ),
             )],
             Self::ForeignBlock { .. } => vec![edit_pod(
                 pod,
-                &format!("run the pod on the node of the block, or {correct}"),
+                &format!("run the pod on the node that owns the block, or {correct}"),
             )],
-            Self::Refused(_) => vec![explain(
-                "see what keeps the address from being assigned",
-                ip,
-            )],
+            Self::Refused(_) => vec![explain("see why the address cannot be assigned", ip)],
             Self::Leaked {
                 leak: PerPod(leak), ..
-            } => vec![forecast.release_of("release it", &[leak], changes::release().value(ip))],
+            } => vec![forecast.release_of(
+                "release the address",
+                &[leak],
+                changes::release().value(ip),
+            )],
             Self::OnUnreadyNode {
                 leak: PerPod(leak), ..
             } => forecast.steps_for(Fate::NodeNotReady, &[leak]),
@@ -160,7 +170,7 @@ fn describe(pod: &Pod<'_>, text: &str) -> Step {
 }
 
 fn read_events(pod: &Pod<'_>) -> Step {
-    describe(pod, "read the events of the pod")
+    describe(pod, "check the pod's Events")
 }
 
 /// Returns the step that changes an annotation of a pod. The plugin reads it for each attempt.
@@ -169,7 +179,7 @@ fn edit_pod(pod: &Pod<'_>, text: &str) -> Step {
         .words("pod -n")
         .value(pod.namespace)
         .value(pod.name);
-    let text = format!("{text}, and of the template from which it was made");
+    let text = format!("{text}. Make the same change in the pod's template, if it has one");
     Step::run(text, command)
 }
 
@@ -178,7 +188,10 @@ fn end_pod(pod: &Pod<'_>, text: &str) -> Step {
     if pod.facts.mirror {
         Step::see("restart the static pod", runbooks::RESTART)
     } else if pod.name.starts_with(LAUNCHER) {
-        Step::see("stop the virtual machine of the pod", runbooks::VMS)
+        Step::see(
+            "stop the virtual machine that runs in the pod",
+            runbooks::VMS,
+        )
     } else {
         Step::run(text, changes::delete_pod(pod.namespace, pod.name))
     }
@@ -187,7 +200,8 @@ fn end_pod(pod: &Pod<'_>, text: &str) -> Step {
 fn read_log_of_calico_node(facts: &Facts<'_>) -> Step {
     let DaemonSet { namespace, object } = DaemonSet::new(facts);
     Step::run(
-        "see why calico-node fails; its first start usually creates the pool",
+        "find out why calico-node is failing. calico-node usually creates the default pool when it \
+         first starts",
         Command::kubectl("logs -n").value(namespace).value(object),
     )
 }
@@ -196,10 +210,10 @@ fn reopen_pool_of_machine(facts: &Facts<'_>, disabled_pool: Option<&str>) -> Vec
     match disabled_pool.zip(Trial::new(facts)) {
         Some((pool, mut trial)) => trial.advise(
             Change::Reopen(pool.into()),
-            "lets the machine start; new pods use the pool again, too",
+            "lets the virtual machine start. New pods will also use the pool again",
         ),
         None => vec![Step::see(
-            "restore the pool, or give the machine another address",
+            "restore the pool, or give the virtual machine a different address",
             runbooks::VMS,
         )],
     }
@@ -209,7 +223,7 @@ fn reopen_pool_of_machine(facts: &Facts<'_>, disabled_pool: Option<&str>) -> Vec
 fn release_old_sandbox(facts: &Facts<'_>, pod: &Pod<'_>, ip: IpAddr) -> Vec<Step> {
     let mut delete = end_pod(pod, "delete the pod");
     if pod.is_first_start() && pod.failure().is_none() {
-        delete = delete.after_checking("the events of the pod report a failed sandbox");
+        delete = delete.after_checking("the pod's Events report a failed sandbox");
     }
     let name_is_free_at = facts
         .cache
@@ -217,11 +231,11 @@ fn release_old_sandbox(facts: &Facts<'_>, pod: &Pod<'_>, ip: IpAddr) -> Vec<Step
         .find_map(|(_, _, slot)| slot.recorded())
         .and_then(|at| at.checked_add_signed(RECREATED_AFTER))
         .filter(|from| *from > facts.now);
-    let is_recreated = "a controller or you will create the pod again";
+    let is_recreated = "the pod will be recreated, either by a controller or by you";
     delete = delete.after_checking(match name_is_free_at {
         Some(from) => format!(
-            "{is_recreated}, and not under the same name before {}: the address would count as its \
-             own",
+            "{is_recreated}. The new pod must not reuse the name before {}, or the old allocation \
+             will count as belonging to the new pod",
             to_rfc3339(from)
         ),
         None => is_recreated.into(),
@@ -231,6 +245,9 @@ fn release_old_sandbox(facts: &Facts<'_>, pod: &Pod<'_>, ip: IpAddr) -> Vec<Step
         .value(pod.namespace)
         .words("--node")
         .value(facts.cache.node_text(pod.node));
-    let release = Step::run("release the address, which is leaked then", release);
+    let release = Step::run(
+        "release the address, which becomes a leak when the pod is deleted",
+        release,
+    );
     vec![delete, facts.release_guard().apply(release)]
 }

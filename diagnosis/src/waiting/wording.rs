@@ -14,14 +14,14 @@ use crate::Facts;
 const FREE: &str = "IPAM has free addresses for the pod";
 
 /// What a diagnosis cannot see, although it decides whether a pod gets an address.
-const UNSEEN: &str = "the CNI configuration of the node cannot be seen from here, and may name \
-                      other pools or IP families";
+const UNSEEN: &str =
+    "the node's CNI configuration could not be checked, and may specify other pools or IP families";
 
 /// A cause in words.
 pub(super) struct Wording {
     /// The cause in words that fit all pods of its group.
     pub summary: String,
-    /// The cause in words about one pod.
+    /// The cause in words about one pod. Scripts may compare it, as the JSON field `reason`.
     pub reason: String,
     pub evidence: Vec<String>,
 }
@@ -46,11 +46,17 @@ impl Wording {
         self
     }
 
-    /// Adds the refusal, if any, that the pod meets under a condition.
-    fn with_refusal(self, condition: &str, refusal: Option<&PerPod<NoAddress>>) -> Self {
+    /// Adds the refusal, if any, that the pod meets under a condition. The group gets the sentence
+    /// `summary` instead.
+    fn with_refusal(
+        self,
+        summary: &str,
+        condition: &str,
+        refusal: Option<&PerPod<NoAddress>>,
+    ) -> Self {
         match refusal {
             Some(PerPod(refusal)) => Self {
-                summary: format!("{}; {condition}", self.summary),
+                summary: format!("{}. {summary}", self.summary),
                 reason: format!("{}; {condition}: {refusal}", self.reason),
                 ..self
             },
@@ -72,7 +78,7 @@ impl Cause {
             )),
             Self::NodeMissing(_) => Wording::alike(format!("node {node} does not exist")),
             Self::NodeNotReady => Wording::new(
-                "the node is not ready",
+                "the pod's node is not ready",
                 format!("{FREE}, but node {node} is not ready"),
             ),
             Self::NodeNotSetUp { .. } => {
@@ -82,6 +88,8 @@ impl Cause {
                 Wording::alike("calico-node has not started on the node, and there is no pool yet")
             }
             Self::OtherIpam { source, refusal } => Wording::alike(source.to_string()).with_refusal(
+                "This is inferred from the running pods. If the node does use Calico IPAM, the pod \
+                 cannot get an address",
                 "that is inferred from the running pods, and if the node uses Calico's IPAM, the \
                  pod gets no address",
                 refusal.as_ref(),
@@ -90,14 +98,18 @@ impl Cause {
                 ip: PerPod(ip),
                 refusal,
             } => Wording::new(
-                "IPAM has assigned the address, so a later step of the start fails or hangs",
+                "IPAM has already assigned an address, so a later stage of pod startup is failing \
+                 or stuck",
                 format!("IPAM has given the pod {ip}, so a later step of its start fails or hangs"),
             )
             .with_refusal(
+                "If the sandbox has to be recreated, the pod will not get an address",
                 "if its sandbox must be created again, the pod gets no address",
                 refusal.as_ref(),
             ),
-            Self::HasAddressOfMachine => Wording::alike(
+            Self::HasAddressOfMachine => Wording::new(
+                "the pod reuses the address of its virtual machine, so it is waiting for something \
+                 else",
                 "the pod gets the address of its virtual machine, so it waits for something else",
             ),
             Self::MachineWithoutPool {
@@ -108,41 +120,61 @@ impl Cause {
                 "the pod requests address {ip}, which {}",
                 obstacle.clause(facts)
             )),
-            Self::OldSandbox(ip) => Wording::alike(format!(
-                "an earlier sandbox of the pod still holds its fixed address {ip}, so each new one \
-                 is refused"
-            )),
+            Self::OldSandbox(ip) => Wording::new(
+                format!(
+                    "the pod's fixed address {ip} is still allocated to an earlier sandbox, so \
+                     every new sandbox fails"
+                ),
+                format!(
+                    "an earlier sandbox of the pod still holds its fixed address {ip}, so each new \
+                     one is refused"
+                ),
+            ),
             Self::SandboxesLeft {
                 attempts: PerPod(attempts),
                 refusal: PerPod(refusal),
             } => sandboxes_left(*attempts, refusal.as_ref()),
-            Self::ReadsLockedGroup => Wording::alike(
+            Self::ReadsLockedGroup => Wording::new(
+                "the CNI plugin reported a locked datastore. Unless the datastore was just \
+                 unlocked, the node is still using the locked crd.projectcalico.org/v1 API",
                 "the plugin has met a lock, so unless one was just lifted, the node still reads \
                  the locked crd.projectcalico.org/v1",
             ),
             Self::OtherNetwork { network, pools } => other_network(network, pools.as_deref()),
             Self::EarlierIpamError => Wording::new(
-                "the last attempt failed in IPAM, although it has room now",
+                "the last attempt failed with an IPAM error, but IPAM has free addresses now",
                 format!("{FREE} now, but the last attempt failed in IPAM"),
             )
             .with_unseen_configuration(),
-            Self::UnknownError => Wording::alike(
+            Self::UnknownError => Wording::new(
+                "the pod sandbox fails with an unrecognized error. IPAM has free addresses, but \
+                 may still be the cause",
                 "the sandbox fails with an unknown error, so IPAM may be the cause despite its \
                  free addresses",
             )
             .with_unseen_configuration(),
             Self::NoFailureReported => Wording::new(
-                "no Event reports a failed sandbox, and IPAM has free addresses",
+                "IPAM has free addresses, and no Event reports a failed sandbox",
                 format!("{FREE}, and no Event reports a failed sandbox"),
             )
             .with_unseen_configuration(),
-            Self::Stalled { stall, refusal } => stalled(*stall)
-                .with_refusal("a new sandbox would also get no address", refusal.as_ref()),
+            Self::Stalled { stall, refusal } => stalled(*stall).with_refusal(
+                "A new sandbox would not get an address either",
+                "a new sandbox would also get no address",
+                refusal.as_ref(),
+            ),
             Self::EventsUnread => Wording::new(
-                "the cause is unknown: IPAM has free addresses, and no Events were read",
-                format!("{FREE}, but it is unknown what the Events report"),
+                "IPAM has free addresses. No Events are available, so the cause is unknown",
+                format!("{FREE}. No Events are available, so the cause is unknown"),
             )
             .with_unseen_configuration(),
+            Self::Uncertain(uncertainty @ Uncertainty::MissingKind(kind)) => Wording::new(
+                format!(
+                    "{kind} objects are missing from the dump, so it is unknown whether IPAM has a \
+                     free address"
+                ),
+                uncertainty.to_string(),
+            ),
             Self::Uncertain(uncertainty) => Wording::alike(uncertainty.to_string()),
         }
     }
@@ -165,7 +197,7 @@ fn machine_without_pool(ip: IpAddr, disabled_pool: Option<&str>) -> Wording {
         None => "no enabled pool".into(),
     };
     Wording::new(
-        format!("the address of a virtual machine is in {place}"),
+        format!("a virtual machine has a persistent address that is in {place}"),
         format!("its virtual machine keeps address {ip}, which is in {place}"),
     )
 }
@@ -178,17 +210,19 @@ fn sandboxes_left(attempts: usize, refusal: Option<&NoAddress>) -> Wording {
         None => fails,
     };
     Wording::new(
-        "sandboxes fail repeatedly, and still hold their addresses",
+        "pod sandboxes fail repeatedly, and each failed attempt keeps its address",
         reason,
     )
 }
 
 fn other_network(network: &str, pools: Option<&[String]>) -> Wording {
-    let fails = format!("the IPAM of network {network} has given no address");
-    Wording::alike(match pools {
-        Some(pools) => format!("{fails} from pool {}", pools.join(", ")),
-        None => fails,
-    })
+    let source = pools.map_or_else(String::new, |pools| {
+        format!(" from pool {}", pools.join(", "))
+    });
+    Wording::new(
+        format!("the IPAM plugin of network {network} did not assign an address{source}"),
+        format!("the IPAM of network {network} has given no address{source}"),
+    )
 }
 
 impl FixedObstacle {
