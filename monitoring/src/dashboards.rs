@@ -70,9 +70,9 @@ fn leaks_by_state(legend: &'static str, query: &str) -> Panel {
         .query(legend, query)
         .series_colors(STATE_COLORS)
         .about(
-            "Number of addresses that are allocated but not used. The state says what a leak \
-             waits for: `grace` is the normal grace period, and `due` leaks are released next. \
-             `ipamctl explain ADDRESS` gives the details.",
+            "Number of addresses that are allocated but not used. The state shows why a leak has \
+             not been released yet. Leaks in `grace` are in the normal grace period, and leaks in \
+             `due` are released next. Run `ipamctl explain ADDRESS` for details.",
         )
 }
 

@@ -31,13 +31,13 @@ pub struct Alert {
     pub lasts: &'static str,
     /// Severity.
     pub severity: AlertSeverity,
-    /// Summary in one line.
+    /// Summary in one sentence, in the short form of `annotation`.
     pub summary: &'static str,
-    /// Meaning, and the first steps to take.
+    /// Meaning, and the first steps to take, in the same form.
     pub description: &'static str,
 }
 
-/// End of each summary: the cluster, if the metrics or the external labels of Prometheus name it.
+/// The cluster in a summary, if the metrics or the external labels of Prometheus specify it.
 const CLUSTER: &str =
     "{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}";
 
@@ -77,277 +77,300 @@ alerts! {
          (M(ipam_ippool_info{assignment_mode=\"Automatic\", \
          allowed_uses=~\"(.*,)?Workload(,.*)?\"})) and on (cluster, ippool) \
          M(ipam_ippool_allocatable) == 1) == 0"
-        "No IPv{{ $labels.ip_version }} addresses are left for pods"
-        "Every pool that pods use by default is full, and new pods stay in ContainerCreating. Run \
-         `ipamctl doctor` to see what frees or adds addresses.";
+        "No IPv{{ $labels.ip_version }} addresses are left for pods$cluster."
+        "All IP pools that pods use by default are full, so new pods are stuck in \
+         ContainerCreating. Run `ipamctl doctor` to see how to free or add addresses.";
     IPAMAddressConflict Critical "2m"
         "M(ipam_findings{kind=~\"used-by-other|used-twice|node-address-used\"}) > 0"
-        "Several pods or nodes may use the same address"
-        "Addresses that are used by a pod or node other than their owner, or by several of \
-         them: {{ $value }} (finding {{ $labels.kind }}). Traffic to these addresses may reach the wrong pod. \
-         Run `ipamctl doctor` to see which pods to restart.";
+        "Several pods or nodes$cluster may be using the same IP address."
+        "{{ $value }} [address is||addresses are] in use more than once, or by a pod or node \
+         other than the owner ({{ $labels.kind }}). Traffic may reach the wrong pod. Run `ipamctl \
+         doctor` to see which pods to restart.";
     IPAMAddressesNotAllocated Critical "1m"
         "sum without (ippool) (M(ipam_used_unallocated) unless on (cluster, ippool) \
          M(ipam_ippool_allocatable) == 0) > 0"
-        "Addresses that are in use, but not allocated: {{ $value }}"
-        "Calico IPAM considers these addresses of running pods or tunnels unallocated, and may \
-         assign them to new pods. This can happen after a restore of etcd. Run `ipamctl adopt` to \
-         allocate them again, and then `ipamctl doctor` to check for address conflicts.";
+        "{{ $value }} IP [address||addresses]$cluster [is||are] in use but not allocated."
+        "Running pods or tunnels use addresses that Calico IPAM considers unallocated and may \
+         assign to new pods. This can happen after an etcd restore. Run `ipamctl adopt` to \
+         restore the allocations, then run `ipamctl doctor` to check for address conflicts.";
     IPAMAuditDecisionContradicted Warning "1m"
         "sum without ($replica) (increase(ipam_gc_audit_contradicted_total{$sel}[1h])) > 0"
-        "In enforce mode, ipam-operator would have released an address that was used later"
-        "In audit mode, ipam-operator decided to release an address. A pod or node then reported \
-         the address under the same allocation. Nothing was released. Stay in audit mode until you \
-         know the cause. Run `kubectl -n ipam-operator logs -l \
-         app.kubernetes.io/name=ipam-operator --tail=-1 --ignore-errors | grep 'audit decision \
-         contradicted'` to see the address.";
+        "In enforce mode, ipam-operator$cluster would have released an address that turned out to \
+         be in use."
+        "ipam-operator classified an address as leaked, but a pod or node later reported that \
+         address under the same allocation. The address was not released, because the operator \
+         was in audit mode. Do not switch to enforce mode until you know the cause. To find the \
+         address, run `kubectl -n ipam-operator logs -l app.kubernetes.io/name=ipam-operator \
+         --tail=-1 --ignore-errors | grep 'audit decision contradicted'`.";
     IPAMPoolFull Warning "10m"
         "M(ipam_ippool_available) == 0 and on (cluster, ippool) M(ipam_ippool_allocatable) == 1"
-        "IP pool {{ $labels.ippool }} is full"
-        "New pods that must use pool {{ $labels.ippool }} get no address and stay in \
-         ContainerCreating. Run `ipamctl doctor` to see these pods, and what gives them addresses.";
+        "IP pool {{ $labels.ippool }}$cluster is full."
+        "New pods that can only use pool {{ $labels.ippool }} cannot get an address and are stuck \
+         in ContainerCreating. Run `ipamctl doctor` to list these pods and see how to fix the \
+         problem.";
     IPAMPoolNearlyFull Warning "15m"
         "ippool:ipam_fill:ratio > 0.9 and on (cluster, ippool) M(ipam_ippool_size) >= 64 and on \
          (cluster, ippool) M(ipam_ippool_allocatable) == 1 and on (cluster, ippool) \
          M(ipam_ippool_available) > 0"
-        "IP pool {{ $labels.ippool }} is {{ $value | humanizePercentage }} full"
-        "When pool {{ $labels.ippool }} is full, new pods that use it get no address. Add a pool, \
-         or run `ipamctl check` to see why leaked addresses are not released.";
+        "IP pool {{ $labels.ippool }}$cluster is {{ $value | humanizePercentage }} full."
+        "Once pool {{ $labels.ippool }} is full, new pods cannot get an address from it. Add a \
+         pool, or run `ipamctl check` to look for leaked addresses and see why they have not been \
+         released.";
     IPAMPoolFullSoon Warning "1h"
         "predict_linear(ippool:ipam_available:max[6h], 86400) < 0 and \
          deriv(ippool:ipam_available:max[30m]) < 0 and on (cluster, ippool) \
          ippool:ipam_fill:ratio > 0.6 and on (cluster, ippool) M(ipam_ippool_allocatable) == 1"
-        "IP pool {{ $labels.ippool }} will be full within a day"
-        "If the number of available addresses keeps falling as in the last six hours, new pods \
-         that use pool {{ $labels.ippool }} get no address. Run `ipamctl top namespaces` to find \
-         the workload that creates the pods, or add a pool.";
+        "IP pool {{ $labels.ippool }}$cluster is expected to be full within a day."
+        "If the trend of the last six hours continues, pool {{ $labels.ippool }} will have no \
+         addresses left for new pods. Run `ipamctl top namespaces` to see which namespaces use \
+         the most addresses, or add a pool.";
     IPAMCoolingFillsPool Warning "15m"
         "M(ipam_allocations_cooling) / on (cluster, ippool) group_left () max by (cluster, ippool) \
          (ippool:ipam_usable:max) > 0.2 and on (cluster, ippool) ippool:ipam_fill:ratio > 0.9"
-        "Addresses in cooldown fill IP pool {{ $labels.ippool }}"
-        "{{ $value | humanizePercentage }} of the addresses of pool {{ $labels.ippool }} are \
-         released, but cannot be assigned before their cooldown ends. Run `ipamctl show \
-         --configuration` to see the cooldown. Lower `ipCooldownSeconds`, or add a pool.";
+        "IP pool {{ $labels.ippool }}$cluster is filling up with addresses in cooldown."
+        "{{ $value | humanizePercentage }} of the addresses in pool {{ $labels.ippool }} have \
+         been released, but cannot be reused until their cooldown ends. Run `ipamctl show \
+         --configuration` to see the length of the cooldown. Lower `ipCooldownSeconds`, or add a \
+         pool.";
     IPAMBlockLimitReached Warning "15m"
         "M(ipam_nodes_at_block_limit) > 0"
-        "Nodes at the limit of IPv{{ $labels.ip_version }} blocks per node: {{ $value }}"
-        "When the blocks of these nodes are full, new pods there get no address, even if the pool \
-         has some. Run `ipamctl top nodes --limit 0` to see the blocks of each node. Raise \
-         `maxBlocksPerHost`, or spread the pods over more nodes.";
+        "{{ $value }} [node||nodes]$cluster [has||have] reached the limit of IPv{{ \
+         $labels.ip_version }} blocks per node."
+        "Once the blocks of such a node are full, new pods on the node cannot get an address, \
+         even if the pool has free addresses. Run `ipamctl top nodes --limit 0` to see how many \
+         blocks each node has. Raise `maxBlocksPerHost`, or spread the pods over more nodes.";
     IPAMNodesLowOnRoom Warning "5m"
         "M(ipam_ippool_nodes_low_on_room) > 0"
-        "Nodes of IP pool {{ $labels.ippool }} that are about to run out of addresses: {{ $value }}"
-        "These nodes can get only a few more addresses, or none, although their kubelets accept \
-         more pods. Further pods there stay in ContainerCreating, even if the pool is not full. Run \
-         `ipamctl room` to see the nodes, what limits them, and the remedy.";
+        "{{ $value }} [node||nodes]$cluster [is||are] running out of addresses from IP pool {{ \
+         $labels.ippool }}."
+        "The affected nodes can accept more pods, but have few or no addresses left for them. \
+         When a node runs out, its new pods are stuck in ContainerCreating, even if the pool is \
+         not full. Run `ipamctl room` to see the nodes, the cause and the fix.";
     IPAMNoRoomForNewNodes Info "15m"
         "M(ipam_ippool_new_node_room) == 0 and on (cluster, ippool) M(ipam_ippool_available) > 0"
-        "A new node would get no address of IP pool {{ $labels.ippool }}"
-        "Pool {{ $labels.ippool }} has available addresses, but a further node can neither claim a \
-         block nor borrow from the blocks of others. Run `ipamctl room` to see the blocks of each \
-         pool, and add a pool before you add nodes.";
+        "A new node$cluster would not get any addresses from IP pool {{ $labels.ippool }}."
+        "Pool {{ $labels.ippool }} has free addresses, but a new node could neither claim a block \
+         nor borrow addresses from other nodes. Run `ipamctl room` to see the blocks of each \
+         pool. Add a pool before you add nodes.";
     IPAMLeaksNotReclaimed Warning "1h"
         "M(ipam_gc_leaks{state=\"due\"}) > 0"
-        "Leaked addresses of IP pool {{ $labels.ippool }} are not released"
-        "Addresses that are due for release, but stay allocated and unusable: {{ $value }}. \
-         Run `ipamctl check --only leaked` to list them. The log of ipam-operator has the \
-         reasons.";
+        "Leaked addresses in IP pool {{ $labels.ippool }}$cluster are not being released."
+        "{{ $value }} leaked [address is||addresses are] due for release but still allocated, so \
+         new pods cannot use [it||them]. Run `ipamctl check --only leaked` to list the leaks, and \
+         check the ipam-operator log for the cause.";
     IPAMLeaksRecurring Info "6h"
         "sum without (ippool, reason, $replica) (increase(ipam_gc_reclamations_total{$sel, \
          reason=~\"pod.*\"}[1h])) > 10"
-        "Addresses of pods leak all the time"
-        "ipam-operator releases them, but pods keep ending without a call of the CNI plugin. Run \
-         `ipamctl check --only leaked` to see which nodes are affected.";
+        "Pods$cluster keep leaking IP addresses."
+        "Pods keep terminating without a CNI plugin call to release their addresses. \
+         ipam-operator releases the leaked addresses, but cannot fix the cause. Run `ipamctl \
+         check --only leaked` to see which nodes are affected.";
     IPAMLeaksHigh Warning "15m"
         "sum without (ippool, state) \
          (M(ipam_gc_leaks{state!~\"opted[-_]out|handle[-_]held|node[-_]not[-_]ready|kept\"})) > 100 \
          and sum without (ippool, state) \
          (M(ipam_gc_leaks{state!~\"opted[-_]out|handle[-_]held|node[-_]not[-_]ready|kept\"})) > 0.25 \
          * sum without (ippool, node) (M(ipam_allocations_in_use))"
-        "Many of the allocated addresses are leaked"
-        "No existing pod, virtual machine or node uses {{ $value }} of the allocated addresses. \
-         Either pods end without releasing their addresses, or ipam-operator does not see all \
-         pods. Examine some addresses with `ipamctl explain ADDRESS`.";
+        "A large share of the allocated addresses$cluster is leaked."
+        "{{ $value }} allocated addresses are not used by any existing pod, virtual machine or \
+         node. Either pods are terminating without releasing their addresses, or ipam-operator \
+         cannot see all pods. Check a few of the addresses with `ipamctl explain ADDRESS`.";
     IPAMLeaksOnUnreadyNodes Warning "1h"
         "M(ipam_gc_leaks{state=~\"node[-_]not[-_]ready\"}) > 0"
-        "Nodes that are not ready keep leaked addresses of IP pool {{ $labels.ippool }}"
-        "Addresses that are not released, because their containers may still run: {{ $value }}. \
-         Run `ipamctl doctor` to see the nodes. Repair them or, if the machines are off, taint \
-         them as out of service or delete their Nodes.";
+        "IP pool {{ $labels.ippool }}$cluster has leaked addresses on nodes that are not ready."
+        "ipam-operator is not releasing {{ $value }} leaked [address||addresses], because \
+         containers may still be running on these nodes. Run `ipamctl doctor` to list the nodes, \
+         and repair them. If a machine is powered off, taint its node as out of service or delete \
+         the Node object.";
     IPAMReleasesBraked Warning "5m"
         "M(ipam_operator_condition{condition=\"BrakeEngaged\"}) == 1 and on (cluster, namespace) \
          M(ipam_operator_mode{mode=\"enforce\"}) == 1"
-        "The circuit breaker stops the release of leaked addresses"
-        "More addresses of pods and virtual machines are due for release, or were released \
-         recently, than `brake.maxShare` permits. This may indicate a mistake. Examine some of \
-         them with `ipamctl explain ADDRESS`. If their release is correct, permit it: \
-         `ipamctl status` shows the numbers and the necessary `brake.allow`.";
+        "The circuit breaker is holding back the release of leaked addresses$cluster."
+        "The share of pod and VM addresses that are due for release or were recently released \
+         exceeds `brake.maxShare`, so ipam-operator may be wrong about these leaks. The addresses \
+         of deleted nodes are still released. Check a few of the leaks with `ipamctl explain \
+         ADDRESS`. If they really are leaked, run `ipamctl status` to get the `brake.allow` value \
+         that permits their release.";
     IPAMHandlesHeld Info "24h"
         "M(ipam_gc_held_handles{reason!~\"opted[-_]out\"}) > 0"
-        "{{ $value }} IPAM handles with leaked addresses are kept ({{ $labels.reason }})"
-        "The addresses of a handle are released together or not at all, and another address of \
-         these handles is or may be in use. Run `ipamctl check --only leaked` to list the \
-         addresses.";
+        "{{ $value }} IPAM [handle||handles]$cluster [has||have] leaked addresses that cannot be \
+         released ({{ $labels.reason }})."
+        "ipam-operator only releases all addresses of a handle together, and each affected handle \
+         has another address that is or may be in use. Run `ipamctl check --only leaked` to list \
+         the leaked addresses.";
     IPAMDepartedNodesStuck Warning "2h"
         "M(ipam_departed_nodes{state=~\"due|in[-_]use|unknown|cooling\"}) > 0"
-        "Deleted nodes that still have blocks or addresses: {{ $value }} ({{ $labels.state }})"
-        "These addresses are missing from the pools. Run `ipamctl top nodes --limit 0 -o wide` to \
-         find the nodes, and `ipamctl explain node/NAME` for the reason.";
+        "{{ $value }} deleted [node||nodes]$cluster still [has||have] blocks or addresses ({{ \
+         $labels.state }})."
+        "These blocks and addresses have not been returned to their pools. Run `ipamctl top nodes \
+         --limit 0 -o wide` to find the nodes, then run `ipamctl explain node/NAME` to see the \
+         reason.";
     IPAMFindings Warning "3h"
         "M(ipam_findings{severity=~\"warning|error\", kind!~\"used-by-other|used-twice|node-address-used\"}) > 0"
-        "Audits found {{ $value }} IPAM inconsistencies ({{ $labels.kind }})"
-        "IPAM objects contradict each other, or the addresses that pods and nodes report. Running \
-         pods are usually not affected. Run `ipamctl doctor` to see the causes and remedies.";
+        "The consistency check found {{ $value }} IPAM [inconsistency||inconsistencies]$cluster \
+         ({{ $labels.kind }})."
+        "Some IPAM objects do not match each other, or do not match the addresses that pods and \
+         nodes report. Running pods are usually not affected. Run `ipamctl doctor` to see the \
+         causes and fixes.";
     IPAMOperatorAbsent Warning "15m"
         "(group by (cluster) (last_over_time(up{$sel, cluster!=\"\"}[24h])) unless on (cluster) \
          up{$sel} == 1) or on () absent(up{$sel} == 1)"
-        "ipam-operator is down or cannot be scraped"
-        "Prometheus cannot scrape any replica. Running pods are not affected, but leaked \
-         addresses are not released while the operator is down. Run `kubectl get pods -A -l \
-         app.kubernetes.io/name=ipam-operator`. If the pods run, check the scrape configuration.";
+        "ipam-operator$cluster is down or cannot be scraped."
+        "Prometheus cannot scrape any ipam-operator replica. Running pods are not affected, but \
+         the operator cannot release leaked addresses while it is down. Run `kubectl get pods -A \
+         -l app.kubernetes.io/name=ipam-operator`. If the pods are running, check the scrape \
+         configuration.";
     IPAMOperatorReplicaDown Info "30m"
         "up{$sel} == 0"
-        "A replica of ipam-operator is down or cannot be scraped"
-        "Prometheus does not reach {{ $labels.instance }}, so no standby may be ready if the \
-         leader fails. Run `kubectl describe pods -A -l app.kubernetes.io/name=ipam-operator` to \
-         find the cause.";
+        "An ipam-operator replica$cluster is down or cannot be scraped."
+        "Prometheus cannot reach {{ $labels.instance }}. If the leader fails, there may be no \
+         standby replica to take over. Run `kubectl describe pods -A -l \
+         app.kubernetes.io/name=ipam-operator` to find the cause.";
     IPAMOperatorLeaderless Warning "5m"
         "group without ($replica) (ipam_operator_leader{$sel}) unless on (cluster, namespace) \
          ipam_operator_leader{$sel} == 1"
-        "No replica of ipam-operator is the leader"
-        "Leaked addresses are not released. Run `kubectl -n ipam-operator logs -l \
-         app.kubernetes.io/name=ipam-operator --tail=-1 --ignore-errors | grep 'leader election'` \
-         to see the reason.";
+        "ipam-operator$cluster has no leader."
+        "Without a leader, ipam-operator does not release leaked addresses. To find the cause, \
+         run `kubectl -n ipam-operator logs -l app.kubernetes.io/name=ipam-operator --tail=-1 \
+         --ignore-errors | grep 'leader election'`.";
     IPAMOperatorTwoLeaders Warning "5m"
         "group without (namespace, $replica) (ipam_operator_leader{$sel}) * on (cluster) \
          group_left () sum by (cluster) (ipam_operator_leader{$sel}) > 1"
-        "{{ $value }} replicas of ipam-operator are active at the same time"
-        "No address is released wrongly, but metrics and events are duplicated. Run `ipamctl \
-         status` to see whether ipam-operator is installed in several namespaces.";
+        "{{ $value }} ipam-operator replicas$cluster are acting as leader at the same time."
+        "This does not cause incorrect releases, but metrics and Events are duplicated. Run \
+         `ipamctl status` to see whether ipam-operator is installed in more than one namespace.";
     IPAMOperatorNoClusterSeries Warning "15m"
         "max by (cluster) (up{$sel}) == 1 unless on (cluster) ipam_ippool_size{$sel}"
-        "ipam-operator runs but exports no metrics about the cluster"
-        "Either its caches have not synced since it started, no replica is the leader, or the \
-         cluster has no IP pool. Leaked addresses are not released. Run `ipamctl status` to see \
-         the reason.";
+        "ipam-operator$cluster is running but exports no IP pool metrics."
+        "The operator's caches have not synced since it started, there is no leader, or the \
+         cluster has no IP pool. The operator is not releasing leaked addresses. Run `ipamctl \
+         status` to find the cause.";
     IPAMOperatorStale Warning "10m"
         "time() - M(ipam_operator_last_successful_pass_timestamp_seconds) > 1800 and on (cluster, namespace) \
          m(ipam_operator_condition{condition=\"Synced\"}) == 1 and on (cluster, namespace) \
          m(ipam_operator_condition{condition=\"DatastoreReady\"}) == 1"
-        "ipam-operator has not completed a pass without failures for half an hour"
-        "At least one action has failed in every pass for {{ $value | humanizeDuration }}, so \
-         some leaked addresses may not be released. Run `kubectl -n ipam-operator logs -l \
-         app.kubernetes.io/name=ipam-operator --tail=-1 --ignore-errors | grep 'action failed'` to \
-         see the cause.";
+        "ipam-operator$cluster has not completed a successful reconciliation for 30 minutes."
+        "Every reconciliation in the last {{ $value | humanizeDuration }} had at least one failed \
+         action, so some leaked addresses may not have been released. To find the cause, run \
+         `kubectl -n ipam-operator logs -l app.kubernetes.io/name=ipam-operator --tail=-1 \
+         --ignore-errors | grep 'action failed'`.";
     IPAMOperatorNotSynced Warning "15m"
         "ipam_operator_watch_synced{$sel} == 0"
-        "ipam-operator has no complete list of objects of kind {{ $labels.kind }}"
-        "{{ $labels.instance }} releases no addresses until the list is complete. Run `ipamctl \
-         status` to see the reason, for example a missing permission.";
+        "ipam-operator$cluster has not synced its cache of {{ $labels.kind }} objects."
+        "Replica {{ $labels.instance }} does not release addresses until the cache has synced. \
+         Run `ipamctl status` to find the cause, such as a missing permission.";
     IPAMMassDeparture Warning "2m"
         "M(ipam_operator_condition{condition=\"MassDeparture\"}) == 1"
-        "Many nodes have disappeared at once"
-        "The addresses of these nodes are released when the leak grace period ends, even if this \
-         alert has resolved before. Run `kubectl get nodes`. If the nodes are missing by mistake, \
-         set `paused: true` in the configuration of ipam-operator before the period ends.";
+        "Many nodes$cluster were deleted within a short time."
+        "ipam-operator will release the addresses of these nodes when the leak grace period ends, \
+         even if this alert resolves first. Run `kubectl get nodes`. If the nodes were deleted by \
+         mistake, set `paused: true` in the ipam-operator configuration before the grace period \
+         ends.";
     IPAMOperatorClusterCheckFailed Warning "10m"
         "ipam_operator_condition{$sel, condition=~\"ClusterMatches|SelfCheck\"} == 0 and ignoring \
          (condition) ipam_operator_condition{$sel, condition=\"Synced\"} == 1"
-        "ipam-operator may be connected to the wrong cluster ({{ $labels.condition }})"
-        "{{ $labels.instance }} releases no addresses, because the GUID of the cluster is not the \
-         configured one, or the operator's own pod, node or address is missing. Run `ipamctl \
-         status` to see the reason.";
+        "ipam-operator$cluster may be connected to the wrong cluster ({{ $labels.condition }})."
+        "Replica {{ $labels.instance }} is not releasing addresses. Either the cluster's GUID \
+         does not match `datastore.clusterGUID`, or the replica cannot find its own pod, node or \
+         address in the cluster. Run `ipamctl status` to see which check failed.";
     IPAMOperatorListEmpty Warning "15m"
         "M(ipam_operator_condition{condition=\"EmptyKind\"}) == 1"
-        "The list of pods or nodes is empty, although addresses are allocated to them"
-        "ipam-operator keeps all of these addresses, including leaked ones. Run `ipamctl status` \
-         to see which list is empty, and compare it with `kubectl get pods -A` or `kubectl get \
-         nodes`.";
+        "ipam-operator$cluster sees an empty pod or node list, although addresses are allocated \
+         to pods or nodes."
+        "ipam-operator does not release any of these addresses, even if they are leaked. Run \
+         `ipamctl status` to see which list is empty, then compare with the output of `kubectl \
+         get pods -A` or `kubectl get nodes`.";
     IPAMOperatorAPIGroupUnstable Warning "5m"
         "changes(ipam_operator_condition{$sel, condition=\"APIGroupStable\"}[1h]) > 4"
-        "The API group of Calico's objects changes repeatedly"
-        "After each change, {{ $labels.instance }} reads all objects again and releases no \
-         addresses meanwhile. Run `ipamctl version` to see the group, and check who changes \
-         Calico's CRDs or `datastoreReady`. To use a fixed group, set `datastore.apiGroup`.";
+        "The API group of Calico's objects$cluster keeps changing."
+        "After each change, replica {{ $labels.instance }} stops releasing addresses until it has \
+         reloaded all objects. Run `ipamctl version` to see the current API group, and find out \
+         what is changing Calico's CRDs or `datastoreReady`. To pin the API group, set \
+         `datastore.apiGroup`.";
     IPAMOperatorDependencySilent Warning "1m"
         "ipam_operator_dependency_silence_seconds{$sel} > \
          ipam_operator_dependency_deadline_seconds{$sel}"
-        "ipam-operator gets no response from the API server ({{ $labels.dependency }})"
-        "{{ $labels.instance }} has waited for {{ $value | humanizeDuration }} for a response \
-         from dependency {{ $labels.dependency }}, longer than its deadline. Leaked addresses may \
-         not be released. Run `kubectl get --raw '/readyz?verbose'` to check the API server, then \
-         check the network of the replica.";
+        "The API server is not responding to ipam-operator$cluster ({{ $labels.dependency }})."
+        "Replica {{ $labels.instance }} has been waiting {{ $value | humanizeDuration }} for a \
+         response ({{ $labels.dependency }}), which exceeds the deadline. The replica may be \
+         unable to release leaked addresses. Check the API server with `kubectl get --raw \
+         '/readyz?verbose'`, then check the replica's network connection.";
     IPAMOperatorWritesForbidden Warning "15m"
         "m(ipam_operator_condition{condition=\"WritesPermitted\"}) == 0 and on (cluster, namespace) \
          M(ipam_operator_mode{mode=\"enforce\"}) == 1"
-        "ipam-operator lacks a permission to write"
-        "The API server rejects writes with status 403, so leaked addresses may not be released. \
-         Run `ipamctl status` to see the missing permission.";
+        "ipam-operator$cluster is missing a write permission."
+        "The API server is rejecting writes with status 403, so the operator may be unable to \
+         release leaked addresses. Run `ipamctl status` to see which permission is missing.";
     IPAMOperatorReleasesFailing Warning "30m"
         "sum without (action, $replica) (increase(ipam_gc_failures_total{$sel, \
          class!=\"forbidden\", action!=\"audit\"}[15m])) > 0"
-        "Actions of ipam-operator fail repeatedly ({{ $labels.class }})"
-        "The affected addresses and blocks are not released. ipam-operator retries at increasing \
-         intervals. Run `kubectl -n ipam-operator logs -l app.kubernetes.io/name=ipam-operator \
-         --tail=-1 --ignore-errors | grep 'action failed'` to see the cause.";
+        "ipam-operator actions$cluster keep failing ({{ $labels.class }})."
+        "The affected addresses and blocks have not been released. ipam-operator keeps retrying \
+         with backoff. To find the cause, run `kubectl -n ipam-operator logs -l \
+         app.kubernetes.io/name=ipam-operator --tail=-1 --ignore-errors | grep 'action failed'`.";
     IPAMOperatorAuditsFailing Warning "90m"
         "sum without (class, $replica) (increase(ipam_gc_failures_total{$sel, \
          action=\"audit\"}[1h])) > 0"
-        "Audits of ipam-operator fail"
-        "IPAM objects cannot be read completely or in time, so the reported inconsistencies are \
-         as old as the last successful audit. Leaked addresses are still released. Run `ipamctl \
+        "The IPAM consistency check$cluster keeps failing."
+        "ipam-operator cannot read all IPAM objects, or times out while reading them, so its \
+         findings may be out of date. The operator still releases leaked addresses. Run `ipamctl \
          check` to see whether the objects can be read.";
     IPAMOperatorConfigRejected Warning "15m"
         "ipam_operator_condition{$sel, condition=\"ConfigAccepted\"} == 0"
-        "The configuration of ipam-operator is invalid"
-        "{{ $labels.instance }} keeps its previous configuration, releases nothing because of a \
-         mistake in its opt-outs, or ignores an invalid `leakGracePeriod` of \
-         KubeControllersConfiguration. Run `ipamctl status` to see which.";
+        "The ipam-operator configuration$cluster is invalid."
+        "Depending on the error, replica {{ $labels.instance }} keeps its previous configuration, \
+         suspends all releases because an opt-out is invalid, or ignores an invalid \
+         `leakGracePeriod` in KubeControllersConfiguration. Run `ipamctl status` to see the \
+         error.";
     IPAMConfigInvalid Warning "10m"
         "m(ipam_operator_condition{condition=\"IPAMConfigValid\"}) == 0"
-        "The IPAM configuration of the cluster is invalid"
-        "Leaked addresses are not released, and Calico may refuse to assign addresses to new \
-         pods. Run `ipamctl status` to see which rule the configuration violates.";
+        "Calico's IPAM configuration$cluster is invalid."
+        "ipam-operator is not releasing leaked addresses, and Calico may refuse to assign \
+         addresses to new pods. Run `ipamctl status` to see what is wrong with the configuration.";
     IPAMDatastoreLocked Warning "1h"
         "m(ipam_operator_condition{condition=\"DatastoreReady\"}) == 0"
-        "The Calico datastore is locked"
-        "ClusterInformation has `datastoreReady: false`, does not exist or cannot be decoded, so \
-         no address is released and new pods may get none. Run `ipamctl status` to see which. \
-         Find out who has locked the datastore before you unlock it. After Calico's migration to \
-         projectcalico.org/v3, crd.projectcalico.org/v1 must stay locked: remove it from \
-         `datastore.apiGroup` instead.";
+        "The Calico datastore$cluster is locked."
+        "The ClusterInformation object is missing, cannot be decoded, or has `datastoreReady: \
+         false`. ipam-operator is not releasing addresses, and new pods may be unable to get an \
+         address. Run `ipamctl status` to see the cause, and find out who locked the datastore \
+         before you unlock it. If Calico has migrated to projectcalico.org/v3, leave \
+         crd.projectcalico.org/v1 locked, and remove that API group from `datastore.apiGroup` \
+         instead.";
     IPAMOperatorPaused Warning "24h"
         "M(ipam_operator_condition{condition=\"Paused\"}) == 1"
-        "ipam-operator is still paused"
-        "Leaked addresses are not released during the pause, and pools may fill up. Run `ipamctl \
-         check --only leaked` to see which addresses wait, then remove `paused: true` from the \
-         configuration of ipam-operator.";
+        "ipam-operator$cluster is still paused."
+        "The operator does not release leaked addresses while it is paused, so pools may fill up. \
+         Run `ipamctl check --only leaked` to review the leaks, then remove `paused: true` from \
+         the ipam-operator configuration.";
     IPAMOperatorRestarting Warning "5m"
         "changes(process_start_time_seconds{$sel}[1h]) > 3"
-        "ipam-operator restarts repeatedly"
-        "Every restart resets all grace periods. If the restarts are more frequent than the grace \
-         period, no leaked address is released. Run `kubectl -n ipam-operator logs -l \
-         app.kubernetes.io/name=ipam-operator --previous --tail=50 --prefix --ignore-errors` to \
-         find the cause.";
+        "ipam-operator$cluster keeps restarting."
+        "Every restart resets all grace periods. If the operator keeps restarting before the \
+         grace period ends, leaked addresses are never released. To find the cause, run `kubectl \
+         -n ipam-operator logs -l app.kubernetes.io/name=ipam-operator --previous --tail=50 \
+         --prefix --ignore-errors`.";
     IPAMOperatorClockSkew Warning "10m"
         "abs(ipam_operator_clock_skew_seconds{$sel}) > 30"
-        "The clocks of ipam-operator and the API server differ by {{ $value | humanizeDuration }}"
-        "Released addresses whose cooldown has ended cannot be assigned to pods until the clocks \
-         agree. Run `timedatectl` on the node of {{ $labels.instance }} and on the control plane.";
+        "The clocks of ipam-operator and the API server$cluster differ by {{ $value | \
+         humanizeDuration }}."
+        "Until the clocks agree, ipam-operator does not free addresses whose cooldown has ended. \
+         Run `timedatectl` on the control plane nodes and on the node that runs replica {{ \
+         $labels.instance }}.";
     IPAMReclaimingDisabled Warning "15m"
         "M(ipam_operator_condition{condition=\"ReclaimingDisabled\"}) == 1"
-        "ipam-operator releases no leaked addresses on existing nodes"
+        "ipam-operator$cluster is not releasing leaked addresses on existing nodes."
         "ipam-operator inherits a leak grace period of 0 from Calico's \
-         KubeControllersConfiguration, so pools may fill up. Run `ipamctl check --only leaked` to \
-         see the leaked addresses. Set `gc.leakGracePeriod` in the configuration of ipam-operator \
-         to `15m` to release them, or to `0s` to keep them.";
+         KubeControllersConfiguration. This value disables these releases, so pools may fill up. \
+         Run `ipamctl check --only leaked` to list the leaked addresses. In the ipam-operator \
+         configuration, set `gc.leakGracePeriod` to `15m` to release them, or to `0s` to keep \
+         them.";
     IPAMOtherCollectorActive Info "1h"
         "M(ipam_operator_condition{condition=\"OtherCollectorActive\"}) == 1 and on (cluster, namespace) \
          M(ipam_operator_mode{mode=\"enforce\"}) == 1"
-        "Calico's kube-controllers also releases leaked addresses"
-        "kube-controllers ignores the audit mode, pause, circuit breaker and opt-outs of \
-         ipam-operator. Run `kubectl get deploy -A -l k8s-app=calico-kube-controllers` to find \
-         it, and disable its garbage collection.";
+        "calico-kube-controllers$cluster also releases leaked addresses."
+        "calico-kube-controllers ignores ipam-operator's audit mode, pause, circuit breaker and \
+         opt-outs. Run `kubectl get deploy -A -l k8s-app=calico-kube-controllers` to find the \
+         Deployment, then disable its IPAM garbage collection.";
 }
 
 fn severity_label(severity: AlertSeverity) -> &'static str {
@@ -356,6 +379,16 @@ fn severity_label(severity: AlertSeverity) -> &'static str {
         AlertSeverity::Warning => "warning",
         AlertSeverity::Info => "info",
     }
+}
+
+/// Expands the short form of an annotation into a Prometheus template. `$cluster` stands for
+/// [`CLUSTER`], and `[node||nodes]` selects the singular if the value of the alert is 1.
+fn annotation(short: &str) -> String {
+    short
+        .replace("$cluster", CLUSTER)
+        .replace('[', "{{ if eq $value 1.0 }}")
+        .replace("||", "{{ else }}")
+        .replace(']', "{{ end }}")
 }
 
 /// Returns the rule groups, as in a PrometheusRule or a rule file.
@@ -371,8 +404,8 @@ pub fn groups() -> Value {
             "for": a.lasts,
             "labels": { "severity": severity_label(a.severity) },
             "annotations": {
-                "summary": format!("{}{CLUSTER}", a.summary),
-                "description": a.description,
+                "summary": annotation(a.summary),
+                "description": annotation(a.description),
                 "runbook_url": format!("{RUNBOOKS}#{}", a.name.to_lowercase()),
             },
         })
@@ -384,4 +417,17 @@ pub fn groups() -> Value {
         .chain(ALERTS.iter().map(alert))
         .collect::<Vec<_>>();
     json!({ "groups": [{ "name": "ipam-operator", "rules": rules }] })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_summary_mentions_the_cluster() {
+        for alert in ALERTS {
+            let summary = annotation(alert.summary);
+            assert!(summary.contains(CLUSTER), "{}", alert.name);
+        }
+    }
 }

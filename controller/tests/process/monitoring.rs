@@ -134,13 +134,43 @@ fn alert_annotations_are_expanded() {
             "exp_labels": { "severity": "warning", "job": "ipam-operator", "cluster": "c",
                 "namespace": "ops", "team": "network", "ippool": "p" },
             "exp_annotations": {
-                "summary": "IP pool p is 95% full in cluster c",
-                "description": "When pool p is full, new pods that use it get no address. Add a \
-                    pool, or run `ipamctl check` to see why leaked addresses are not released.",
+                "summary": "IP pool p in cluster c is 95% full.",
+                "description": "Once pool p is full, new pods cannot get an address from it. Add a \
+                    pool, or run `ipamctl check` to look for leaked addresses and see why they \
+                    have not been released.",
                 "runbook_url": "docs/runbooks.md#ipampoolnearlyfull",
             },
         }] }],
     })]);
+}
+
+#[test]
+#[ignore = "needs tests/tools"]
+fn alert_summaries_distinguish_singular_and_plural() {
+    let name = "IPAMNodesLowOnRoom";
+    let alert = ALERTS.iter().find(|a| a.name == name).expect("an alert");
+    let test = |(nodes, subject): (u8, &str)| {
+        let series =
+            format!("ipam_ippool_nodes_low_on_room{{cluster=\"c\",ippool=\"p\"}} {nodes}x60");
+        json!({
+            "interval": "1m",
+            "input_series": [promtool::scraped(&series)],
+            "alert_rule_test": [{ "eval_time": "20m", "alertname": name, "exp_alerts": [{
+                "exp_labels": { "severity": "warning", "job": "ipam-operator", "cluster": "c",
+                    "namespace": "ops", "team": "network", "ippool": "p" },
+                "exp_annotations": {
+                    "summary": format!("{subject} running out of addresses from IP pool p."),
+                    "description": alert.description,
+                    "runbook_url": "docs/runbooks.md#ipamnodeslowonroom",
+                },
+            }] }],
+        })
+    };
+    let subjects = [
+        (1, "1 node in cluster c is"),
+        (4, "4 nodes in cluster c are"),
+    ];
+    test_rules(&subjects.map(test));
 }
 
 /// Replaces the variables of a dashboard in a query, so that it selects everything.

@@ -35,8 +35,8 @@ pub fn tiles() -> Vec<Panel> {
         Panel::new("Nodes without free addresses", Stat, 6, problems)
             .query("", &current("max(M(ipam_ippool_nodes_without_room))"))
             .about(
-                "Number of nodes whose next pod gets no address, in the pool that has most of \
-                 them. `ipamctl room` shows the fix.",
+                "Number of nodes that have no address left for a new pod, in the pool with the \
+                 most such nodes. `ipamctl room` shows the fix.",
             ),
         Panel::new("Fullest enabled pool", Stat, 6, utilization)
             .query("{{ippool}}", &current(&fullest))
@@ -98,7 +98,8 @@ fn free_addresses() -> Panel {
         .query("IPv{{ip_version}}", &current(&free))
         .about(
             "Number of free addresses in the enabled pools that pods use by default. Selectors \
-             and block limits can keep them from some nodes, which the next tile counts.",
+             and block limits can prevent some nodes from using these addresses. The next tile \
+             counts those nodes.",
         )
 }
 
@@ -144,8 +145,9 @@ fn circuit_breaker() -> Panel {
         ("clear", "green", current(&condition_is("BrakeEngaged", 0))),
     ];
     first_state("Circuit breaker", 4, &states).about(
-        "The circuit breaker engages before a mass release. The operator then releases no leaked \
-         addresses, except those of deleted nodes, until you permit the release.",
+        "The circuit breaker engages when an unusually large share of the addresses is due for \
+         release, but not for fewer than `brake.minAddresses` addresses. The operator then \
+         releases only the addresses of deleted nodes until you permit the other releases.",
     )
 }
 
@@ -154,5 +156,5 @@ fn leader() -> Panel {
     let leaders = "clamp_max(sum(ipam_operator_leader{$sel}), 2) or vector(0)";
     Panel::new("Leader", Stat, 4, format)
         .query("", leaders)
-        .about("Only a leader releases addresses, and exports the figures of this dashboard.")
+        .about("Only the leader releases addresses and exports the metrics on this dashboard.")
 }

@@ -87,10 +87,10 @@ fn audit_record() -> Panel {
         .query("Since released by others", &released)
         .value("Later found in use", alarming, &contradicted)
         .about(
-            "Number of decisions to release an address, and what became of the addresses. After a \
-             restart or failover, an address that is still leaked counts again. If a pod or node \
-             later reported an address under the same allocation, find the cause before you switch \
-             to enforce mode.",
+            "Number of addresses that the operator would have released, and what happened to them \
+             afterwards. After a restart or failover, an address that is still leaked is counted \
+             again. If a pod or node later reported an address under the same allocation, find \
+             the cause before you switch to enforce mode.",
         )
 }
 
