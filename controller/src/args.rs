@@ -13,8 +13,8 @@ use ipam_objects::text::time;
 use crate::config::Overrides;
 use crate::config::keys::{KEYS, Key, ValueKind};
 
-/// Releases leaked IP addresses and empty blocks of Calico IPAM, and frees addresses
-/// whose cooldown has ended.
+/// Releases leaked IP addresses and empty blocks in Calico IPAM, and frees addresses whose
+/// cooldown has ended.
 #[derive(Debug, Parser)]
 #[command(name = "ipam-operator", version = version_and_revision())]
 pub struct Cli {
@@ -30,8 +30,8 @@ pub enum Command {
     Run(Box<RunArgs>),
     /// Show the effective configuration and the source of each value.
     Config(Box<ConfigArgs>),
-    /// Check the health of a running operator. Exit status: 0 if the operator reports success,
-    /// otherwise 1.
+    /// Check the health of a running operator. Exits with status 0 if the operator is healthy, and
+    /// with 1 otherwise.
     Healthcheck(HealthcheckArgs),
 }
 
@@ -70,7 +70,7 @@ pub enum ConfigFormat {
 /// Sources of the configuration.
 #[derive(Debug, Args)]
 pub struct ConfigSources {
-    /// Path of the configuration file. A running operator reloads the file when it changes.
+    /// Path to the configuration file. A running operator reloads the file when it changes.
     #[arg(long, value_name = "FILE", env = "IPAM_OPERATOR_CONFIG")]
     pub config: Option<PathBuf>,
 
@@ -101,8 +101,8 @@ impl ConfigSources {
 /// Selection of the cluster.
 #[derive(Debug, Args)]
 pub struct ClusterArgs {
-    /// Path of the kubeconfig file. Default: KUBECONFIG, ~/.kube/config, or the service account of
-    /// the pod.
+    /// Path to the kubeconfig file. Default: KUBECONFIG, ~/.kube/config, or the pod's service
+    /// account.
     #[arg(long, value_name = "FILE")]
     pub kubeconfig: Option<PathBuf>,
 
@@ -134,8 +134,9 @@ pub struct ConfigArgs {
 /// Arguments of `run`.
 #[derive(Debug, Args)]
 pub struct RunArgs {
-    /// Run a simulation on dumps written by `kubectl get -o yaml` (or `-o json`) instead of working
-    /// on a cluster. Takes files, folders, archives and support bundles; `-` reads standard input.
+    /// Run a simulation on dumps written by `kubectl get -o yaml` (or `-o json`) instead of
+    /// connecting to a cluster. Accepts files, directories, archives and support bundles. Use `-`
+    /// for standard input.
     #[arg(long, value_name = "FILE", num_args = 1.., conflicts_with_all = ["kubeconfig",
         "context"])]
     pub load: Vec<PathBuf>,
@@ -148,7 +149,7 @@ pub struct RunArgs {
     #[command(flatten)]
     pub sources: ConfigSources,
 
-    /// Write the objects as they are at the end of the simulation to this file.
+    /// When the simulation ends, write the resulting objects to this file.
     #[arg(long, value_name = "FILE", requires = "load")]
     pub save: Option<PathBuf>,
 
@@ -156,12 +157,12 @@ pub struct RunArgs {
     #[arg(long, value_name = "TIME", value_parser = time, requires = "load")]
     pub now: Option<DateTime<Utc>>,
 
-    /// Treat the dump as complete for this kind, even if it contains no such objects, or none of
-    /// some namespaces or nodes. Kinds: Pod, Node, VirtualMachine, VirtualMachineInstance.
+    /// Assume that the dump contains every object of this kind, even if it has none at all, or none
+    /// for some namespaces or nodes. Kinds: Pod, Node, VirtualMachine, VirtualMachineInstance.
     #[arg(long, value_name = "KIND", value_delimiter = ',', requires = "load")]
     pub complete: Vec<CompleteKind>,
 
-    /// Advance the simulated clock directly to the next due action, and exit when nothing is due.
+    /// Skip the waiting time between actions in the simulation, and exit when no actions remain.
     #[arg(long, requires = "load")]
     pub fast_forward: bool,
 

@@ -64,77 +64,81 @@ series! {
         "1 if nodes can claim new blocks in the pool, 0 if the pool is disabled, being deleted or \
          masked by a larger pool.";
     POOL_AVAILABLE "ipam_ippool_available" Gauge Active ["ippool"]
-        "Number of addresses of the pool that are neither allocated nor in cooldown nor reserved.";
+        "Number of addresses in the pool that are not allocated, in cooldown or reserved.";
     POOL_CLAIMED_AVAILABLE "ipam_ippool_claimed_available" Gauge Active ["ippool"]
-        "Number of available addresses of the pool that lie in blocks claimed by nodes.";
+        "Number of available addresses in the pool's claimed blocks.";
     POOL_UNCLAIMED "ipam_ippool_blocks_unclaimed" Gauge Active ["ippool"]
-        "Number of blocks of the pool that have not been claimed yet.";
+        "Number of unclaimed blocks in the pool.";
     POOL_EMPTY "ipam_ippool_blocks_empty" Gauge Active ["ippool"]
-        "Number of blocks of the pool that belong to a node and have no allocated address.";
+        "Number of blocks in the pool that belong to a node but have no allocations.";
     COOLING "ipam_allocations_cooling" Gauge Active ["ippool"]
-        "Number of released addresses that are in their cooldown.";
+        "Number of released addresses that are in cooldown.";
     LEAKS "ipam_gc_leaks" Gauge Active ["ippool", "state"] "Number of leaked addresses by state.";
     OLDEST "ipam_gc_oldest_candidate_age_seconds" Gauge Active ["ippool"]
-        "Time in seconds since the oldest leaked address was first observed as leaked. Addresses that are \
-         opted out, held back by their handle or waiting for their node are not counted.";
+        "Seconds since the oldest leak was detected. Excludes addresses that are opted out, or \
+         held back by their handle or node.";
     HELD_HANDLES "ipam_gc_held_handles" Gauge Active ["reason"]
-        "Number of handles with a leaked address that is kept, because another address of the same \
-         handle is or may be in use, or is opted out.";
+        "Number of handles whose leaked addresses are kept because another address of the handle \
+         is opted out, in use or possibly in use.";
     GRACE "ipam_gc_grace_period_seconds" Gauge Active []
-        "Leak grace period in seconds. 0 if only leaked addresses of departed nodes are released.";
+        "Leak grace period in seconds. If 0, leaked addresses are released only on deleted nodes.";
     OPT_OUTS "ipam_gc_opt_outs" Gauge Active ["object"]
         "Number of objects that are excluded from releases by annotation or configuration.";
     DEPARTED "ipam_departed_nodes" Gauge Active ["state"]
-        "Number of nodes that no longer exist and still have blocks or addresses, by state.";
+        "Number of deleted nodes that still have blocks or addresses, by state.";
     AT_LIMIT "ipam_nodes_at_block_limit" Gauge Active ["ip_version"]
         "Number of nodes that have reached the limit of blocks per node.";
     POOL_FOR_NODES "ipam_ippool_room_for_nodes" Gauge Active ["ippool"]
-        "Number of further nodes that can get a block of the enabled pool.";
+        "Number of additional nodes that can claim a block in the pool. Only exported for enabled \
+         pools.";
     POOL_NEW_NODE "ipam_ippool_new_node_room" Gauge Active ["ippool"]
-        "Number of addresses that a further node would get from the pool and from the other pools \
-         that its nodes use. Only for pools that nodes use.";
+        "Number of addresses that a new node could get from this pool and the other pools that \
+         the same nodes use. Only exported for pools that nodes use.";
     POOL_LOW "ipam_ippool_nodes_low_on_room" Gauge Active ["ippool"]
-        "Number of nodes of the pool that can get fewer addresses than metrics.lowRoom, and than \
-         their kubelets have places for pods, or that compete for its last blocks.";
+        "Number of nodes using the pool that are running out of addresses. They can get fewer \
+         than `metrics.lowRoom` addresses and have more free pod slots than addresses, or they \
+         compete for the last blocks.";
     POOL_WITHOUT "ipam_ippool_nodes_without_room" Gauge Active ["ippool"]
-        "Number of nodes of the pool that can get no address, although their kubelets have a place \
-         for a pod.";
+        "Number of nodes using the pool that could run another pod but have no address left for \
+         it.";
     NODE_ROOM "ipam_node_room" Gauge Active ["node", "ip_version", "limit"]
-        "Number of addresses that a node can still get. Only for nodes that are low on room, and \
-         at most the 100 lowest values.";
+        "Number of addresses that a node can still get. Only exported for nodes that are running \
+         out, and limited to the 100 lowest values.";
     FINDINGS "ipam_findings" Gauge Active ["kind", "severity"]
-        "Number of inconsistencies, by kind and severity. The address conflicts `used-twice`, \
-         `used-by-other` and `node-address-used` are current; the other kinds are from the last audit.";
+        "Number of inconsistencies, by kind and severity. `used-twice`, `used-by-other` and \
+         `node-address-used` are updated continuously. Other kinds are updated by each \
+         consistency check.";
     LAST_AUDIT "ipam_findings_last_audit_timestamp_seconds" Gauge Active []
-        "Unix time at which the last audit of blocks, handles and affinities ended.";
+        "Unix time at which the last consistency check finished.";
     USED_UNALLOCATED "ipam_used_unallocated" Gauge Active ["ippool"]
-        "Number of addresses of the pool that pods or tunnels use although they are not allocated.";
+        "Number of addresses in the pool that pods or tunnels use without an allocation.";
     RECLAIMED "ipam_gc_reclamations_total" Counter EverActive ["ippool", "reason"]
         "Number of leaked addresses released by the operator.";
     REFUSALS "ipam_gc_refusals_total" Counter EverActive ["reason"]
-        "Number of planned releases that were not carried out, because the address was in use or an \
-         object had changed, by reason.";
+        "Number of planned releases that were cancelled, for example because the address was in \
+         use, by reason.";
     FAILURES "ipam_gc_failures_total" Counter EverActive ["action", "class"]
-        "Number of releases, repairs, adoptions and audits that failed, by action and error class.";
+        "Number of failed releases, repairs, adoptions and consistency checks, by action and \
+         error class.";
     COLLECTED "ipam_gc_cold_collected_total" Counter EverActive ["ippool"]
         "Number of addresses freed after their cooldown.";
     FREED "ipam_gc_blocks_freed_total" Counter EverActive ["ippool"]
         "Number of empty blocks released by the operator.";
     CLEANED "ipam_gc_nodes_cleaned_total" Counter EverActive []
-        "Number of departed nodes whose addresses and blocks have all been released.";
+        "Number of deleted nodes whose addresses and blocks have all been released.";
     REPAIRS "ipam_gc_repairs_total" Counter EverActive ["kind"]
         "Number of repaired handles and affinities by kind of finding.";
     ADOPTED "ipam_gc_adoptions_total" Counter EverActive []
-        "Number of addresses in use that the operator has recorded again.";
+        "Number of missing allocations that the operator has restored.";
     AUDIT_DECISIONS "ipam_gc_audit_decisions_total" Counter EverActive []
-        "Number of addresses that the operator would have released in audit mode. Each allocation \
-         counts once.";
+        "Number of addresses that the operator selected for release in audit mode. Each \
+         allocation is counted once.";
     AUDIT_RELEASED "ipam_gc_audit_released_elsewhere_total" Counter EverActive []
-        "Number of addresses that the operator would have released in audit mode, and that \
-         something else has released since.";
+        "Number of addresses selected for release in audit mode that another component later \
+         released.";
     AUDIT_CONTRADICTED "ipam_gc_audit_contradicted_total" Counter EverActive []
-        "Number of addresses that the operator would have released in audit mode, and that a pod \
-         or node later reported under the same allocation.";
+        "Number of addresses selected for release in audit mode that a pod or node later reported \
+         using under the same allocation.";
     BUILD "ipam_operator_build_info" Gauge Always ["version", "revision"]
         "Version and revision of the build. The value is always 1.";
     LEADER "ipam_operator_leader" Gauge Always []
@@ -144,33 +148,32 @@ series! {
     CONDITION "ipam_operator_condition" Gauge Always ["condition"]
         "Status conditions of the operator: 1 if the condition is true, 0 if it is false.";
     BRAKE_SHARE "ipam_operator_brake_share" Gauge Active []
-        "Share of the addresses of pods and virtual machines that are due for release or were \
-         released within the window of the circuit breaker, from 0 to 1.";
+        "Share of pod and VM addresses, from 0 to 1, that are due for release or were released \
+         within `brake.window`. Excludes deleted nodes.";
     LAST_PASS "ipam_operator_last_successful_pass_timestamp_seconds" Gauge Active []
-        "Unix time at which the operator last completed a pass without a failed action.";
+        "Unix time of the last reconciliation in which no action failed.";
     PASSES "ipam_operator_passes_total" Counter Always ["result"]
-        "Number of passes, in which the operator compares all addresses with their owners and \
-         releases leaked ones, by result.";
+        "Number of reconciliations, by result. A reconciliation compares addresses with their \
+         owners and releases leaked addresses.";
     PASS_SECONDS "ipam_operator_pass_duration_seconds" Histogram Always ["phase"]
-        "Duration of the operator's passes in seconds, by phase (plan or execute).";
+        "Duration of reconciliations in seconds, by phase (plan or execute).";
     WAITING "ipam_operator_actions_waiting" Gauge Always ["action"]
-        "Number of planned actions that wait for the circuit breaker or the rate limit.";
+        "Number of planned actions held back by the circuit breaker or the rate limit.";
     QUEUE "ipam_operator_queue_depth" Gauge Always []
-        "Number of watch events that wait to be processed.";
+        "Number of watch events waiting to be processed.";
     QUEUE_CAPACITY "ipam_operator_queue_capacity" Gauge Always []
-        "Maximum number of watch events that can wait to be processed.";
+        "Maximum number of watch events that can be queued.";
     TASKS "ipam_operator_tasks" Gauge Always []
-        "Number of asynchronous tasks of the operator, such as watches and connections to the API \
-         server. Tasks of the ports and of leader election are not counted.";
+        "Number of asynchronous tasks, such as watches and API server connections. Excludes the \
+         HTTP servers and leader election.";
     SILENCE "ipam_operator_dependency_silence_seconds" Gauge Always ["dependency"]
-        "Time in seconds for which a response of the remote dependency has been outstanding, \
-         including retries. 0 if no response is outstanding.";
+        "Seconds that the operator has been waiting for a response from the dependency, including \
+         retries. 0 if no request is pending.";
     DEADLINE "ipam_operator_dependency_deadline_seconds" Gauge Always ["dependency"]
-        "Time in seconds without a response after which the remote dependency counts as not \
-         responding.";
+        "Seconds without a response after which the dependency is considered unresponsive.";
     SYNCED "ipam_operator_watch_synced" Gauge Always ["kind"]
-        "1 if the cache of the kind is synced, or if the kind is optional and not served by the \
-         API server; 0 otherwise.";
+        "1 if the cache for this kind is synced, or if the API server does not serve this \
+         optional kind. Otherwise 0.";
     LAST_EVENT "ipam_operator_watch_last_event_timestamp_seconds" Gauge Always ["kind"]
         "Unix time of the last watch event, by kind of object.";
     RELISTS "ipam_operator_watch_relists_total" Counter Always ["kind", "reason"]
@@ -186,11 +189,12 @@ series! {
     RELOADED_AT "ipam_operator_config_last_reload_success_timestamp_seconds" Gauge Always []
         "Unix time of the last successful reload of the configuration file.";
     SKEW "ipam_operator_clock_skew_seconds" Gauge Always []
-        "Clock of the API server minus the local clock, in seconds.";
+        "API server time minus local time, in seconds.";
     DROPPED "ipam_operator_events_dropped_total" Counter Always []
-        "Number of Kubernetes events that were dropped instead of being sent.";
+        "Number of Kubernetes Events that the operator dropped.";
     TENANCY_LINES_DROPPED "ipam_operator_tenancy_lines_dropped_total" Counter Always []
-        "Number of lines of `log.tenancies` that were dropped, because the log did not take them.";
+        "Number of allocation history lines (`log.tenancies`) that were dropped because they \
+         could not be written to the log.";
 }
 
 #[derive(Clone, Debug, PartialEq)]

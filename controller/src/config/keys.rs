@@ -96,137 +96,136 @@ macro_rules! keys {
 
 keys! {
     "mode" ValueKind::OneOf(&["enforce", "audit"]), "enforce", live, Some("mode"),
-        "enforce: release addresses and blocks. audit: only report what would be released.";
+        "`enforce` releases addresses and blocks. `audit` only reports what would be released.";
     "paused" ValueKind::Flag, "false", live, Some("paused"),
-        "Suspend all releases, repairs and adoptions. Grace periods and metrics continue.";
+        "Suspend all releases, repairs and adoptions. Grace periods and metrics are not affected.";
     "datastore.apiGroup" ValueKind::Group, "auto", restart, Some("api-group"),
-        "API group of Calico's IPAM objects. auto: the value of the environment variable \
-         CALICO_API_GROUP, or else the group that the cluster serves.";
+        "API group of Calico's IPAM objects (`v1` is crd.projectcalico.org, `v3` is \
+         projectcalico.org). `auto` uses CALICO_API_GROUP if set, and otherwise detects the \
+         group.";
     "datastore.clusterGUID" ValueKind::Text, "\"\"", live, Some("cluster-guid"),
-        "`clusterGUID` of the only cluster in which the operator may act, as in its \
-         ClusterInformation. Empty: any cluster.";
+        "Act only in the cluster whose ClusterInformation has this `clusterGUID`. If empty, any \
+         cluster is accepted.";
     "datastore.assignedBy" ValueKind::OneOf(&["auto", "calico", "other"]), "auto", live,
         Some("assigned-by"),
-        "Who assigns the addresses of pods. calico: Calico's IPAM. other: another, such as \
-         host-local. auto: what the objects show, which may be uncertain.";
+        "IPAM plugin that assigns pod addresses. Use `other` for plugins such as host-local. \
+         `auto` infers the plugin from cluster objects, which can be inconclusive.";
     "datastore.maxInFlight" ValueKind::Whole(1, 64), "16", restart, Some("max-in-flight"),
         "Maximum number of concurrent API requests during rechecks and releases.";
     "gc.leakGracePeriod" ValueKind::Duration(Span { zero: true, none: true, short: 60, ..span(1,
         WEEK) }), "null", live, Some("leak-grace-period"),
-        "Leak grace period: how long an address must be observed as leaked before it is released. \
-         0s: only leaked addresses of departed nodes are released. null: the value of \
-         KubeControllersConfiguration, or else 15m.";
+        "How long an address must remain leaked before it is released. With 0s, leaks are \
+         released only on deleted nodes. If null, the value comes from \
+         KubeControllersConfiguration, or defaults to 15m.";
     "gc.vmGracePeriod" ValueKind::Duration(Span { short: 300, ..span(1, WEEK) }), "5m", live,
         Some("vm-grace-period"),
-        "Minimum leak grace period for addresses of KubeVirt virtual machines.";
+        "Minimum leak grace period for KubeVirt VM addresses.";
     "gc.fullScanInterval" ValueKind::Duration(Span { none: true, ..span(30, 15 * 60) }), "null",
         live, Some("full-scan-interval"),
-        "Interval between full scans of all blocks. null: half of the leak grace period, at most \
-         15m; 5m if the leak grace period is 0s.";
+        "Interval between full scans of all blocks. If null, half the leak grace period (at most \
+         15m), or 5m if that period is 0s.";
     "gc.kubevirt" ValueKind::OneOf(&["auto", "off"]), "auto", restart, Some("kubevirt"),
-        "auto: watch KubeVirt virtual machines if the cluster serves them. off: do not watch \
-         virtual machines, and never release their addresses.";
+        "`auto` watches KubeVirt VMs if KubeVirt is installed. With `off`, VM addresses are never \
+         released.";
     "gc.indexRepair" ValueKind::OneOf(&["off", "report", "repair"]), "report", live,
         Some("index-repair"),
-        "What to do about handles and affinities that contradict the blocks. off: run no audits; \
-         address conflicts and unallocated addresses are still reported. report: report them. \
-         repair: report and repair them.";
+        "Whether to report or also repair handles and affinities that do not match the blocks. \
+         `off` disables the consistency check, but address conflicts and unallocated addresses \
+         are still reported.";
     "gc.auditInterval" ValueKind::Duration(span(300, 24 * HOUR)), "1h", live,
         Some("audit-interval"),
-        "Interval between audits. An audit compares handles and affinities with the blocks. \
-         Address conflicts do not wait for an audit.";
+        "Interval between consistency checks, which compare handles and affinities with the \
+         blocks. Address conflicts are detected continuously.";
     "gc.adopt" ValueKind::Flag, "false", live, Some("adopt"),
-        "In enforce mode, record addresses again that pods or tunnels use without an allocation, \
-         as `ipamctl adopt` does. false: only report them.";
+        "In enforce mode, restore missing allocations for addresses that pods or tunnels use, \
+         like `ipamctl adopt`. If false, these addresses are only reported.";
     "release.perSecond" ValueKind::Whole(0, 1000), "50", live, Some("releases-per-second"),
-        "Maximum number of leaked addresses released per second. 0: no limit.";
+        "Maximum number of leaked addresses released per second. 0 means no limit.";
     "release.burst" ValueKind::Whole(1, 10_000), "500", live, Some("release-burst"),
-        "Number of leaked addresses that may be released at once before `release.perSecond` \
+        "Number of leaked addresses that can be released in a burst before `release.perSecond` \
          applies.";
     "release.maxPerPass" ValueKind::Whole(100, 10_000), "10000", live,
         Some("max-releases-per-pass"),
-        "Maximum number of leaked addresses released in one pass. The last handle may exceed the \
-         limit, because all addresses of a handle are released together.";
+        "Maximum number of leaked addresses released per reconciliation. The last handle can \
+         exceed the limit, because its addresses are released together.";
     "brake.maxShare" ValueKind::Share(0.01, 1.0), "0.5", live, Some("brake-max-share"),
-        "Share of the addresses of pods and virtual machines that may be released within \
-         `brake.window`. Above it, the circuit breaker engages and stops their release. 1: the \
-         circuit breaker never engages.";
+        "The circuit breaker stops releases if more than this share of pod and VM addresses, and \
+         at least `brake.minAddresses`, would be released within `brake.window`. Deleted nodes \
+         are exempt. 1 disables the circuit breaker.";
     "brake.minAddresses" ValueKind::Whole(1, 1_000_000), "100", live, Some("brake-min-addresses"),
-        "Minimum number of addresses to release within `brake.window` before the circuit breaker \
-         can engage.";
+        "The circuit breaker does not engage if fewer addresses than this would be released \
+         within `brake.window`.";
     "brake.window" ValueKind::Duration(Span { zero: true, ..span(1, 24 * HOUR) }), "1h", live,
         Some("brake-window"),
-        "Sliding window over which past releases count towards the limits of the circuit breaker.";
+        "How long a release counts towards the circuit breaker's limits.";
     "brake.allow" ValueKind::Allow, "null", live, None,
-        "Number of addresses that may be released although the circuit breaker is engaged, and the \
-         end of this permission, at most 24h ahead. Example: {upTo: 812, until: \
-         YYYY-MM-DDThh:mm:ssZ}.";
+        "Permit to release up to `upTo` addresses while the circuit breaker is engaged. Expires \
+         at `until`, at most 24h ahead. For example, {upTo: 812, until: YYYY-MM-DDThh:mm:ssZ}.";
     "brake.departed.maxShare" ValueKind::Share(0.01, 1.0), "0.5", live, None,
-        "Share of nodes that may disappear within `brake.departed.window`. Above it, addresses of \
-         the missing nodes wait for the leak grace period.";
+        "If more than this share of nodes is deleted within `brake.departed.window`, their \
+         addresses are released only after the leak grace period.";
     "brake.departed.minNodes" ValueKind::Whole(1, 10_000), "10", live, None,
-        "Minimum number of nodes that must disappear within `brake.departed.window` before their \
-         addresses wait for the leak grace period. If fewer than twice as many nodes have blocks, \
-         half of these nodes (rounded up, at least two) are enough.";
+        "Minimum number of deleted nodes before `brake.departed.maxShare` applies. In small \
+         clusters, the minimum drops to half of the nodes that have blocks (rounded up, at least \
+         two).";
     "brake.departed.window" ValueKind::Duration(span(60, HOUR)), "10m", live, None,
-        "Sliding window over which disappearing nodes are counted.";
+        "Sliding window in which node deletions are counted.";
     "optOut.pools" ValueKind::Names, "[]", live, None,
-        "Names of pools whose addresses are never released.";
+        "Pools whose addresses are never released.";
     "optOut.namespaces" ValueKind::Names, "[]", live, None,
-        "Names of namespaces whose pods and virtual machines keep their addresses.";
+        "Namespaces whose pod and VM addresses are never released.";
     "optOut.nodes" ValueKind::Names, "[]", live, None,
-        "Names of nodes whose addresses and blocks are never released.";
+        "Nodes whose addresses and blocks are never released.";
     "optOut.cidrs" ValueKind::Cidrs, "[]", live, None,
         "Addresses and CIDRs that are never released.";
-    "events.enabled" ValueKind::Flag, "true", live, Some("events"), "Send Kubernetes events.";
+    "events.enabled" ValueKind::Flag, "true", live, Some("events"), "Send Kubernetes Events.";
     "events.interval" ValueKind::Duration(span(60, HOUR)), "5m", live, None,
-        "Minimum interval between two events with the same reason about the same object.";
+        "Minimum interval between Events with the same reason and object.";
     "events.poolNearlyFull" ValueKind::Share(0.5, 0.99), "0.9", live, None,
-        "Share of assigned addresses at which a pool is reported as nearly full.";
+        "Utilization at which a pool is reported as nearly full.";
     "metrics.nodeSeries" ValueKind::OneOf(&["all", "nonzero"]), "all", live,
         Some("metrics-node-series"),
-        "all: report every series per pool and node. nonzero: omit the series whose value is 0.";
+        "`all` exports a series for every pool and node. `nonzero` omits series whose value is 0.";
     "metrics.lowRoom" ValueKind::Whole(1, 1000), "10", live, None,
-        "A node that can get fewer addresses than this is reported as low on room.";
+        "A node that can get fewer addresses than this is reported as running out of addresses.";
     "log.level" ValueKind::LogLevel, "info", live, Some("log-level"),
-        "Log level (error, warn, info, debug or trace), or filter directives of tracing.";
+        "Log level (error, warn, info, debug or trace), or `tracing` filter directives.";
     "log.format" ValueKind::OneOf(&["text", "json"]), "text", restart, Some("log-format"),
         "Log format.";
     "log.tenancies" ValueKind::Flag, "false", restart, Some("log-tenancies"),
-        "Log who had an address whenever its allocation ends, for the command `history`. Every \
-         replica does so, in any mode and at any log level. Ignored with --load.";
+        "Log the owner of each allocation that ends, for `ipamctl history`. Applies to every \
+         replica, mode and log level. Ignored with --load.";
     "server.listen" ValueKind::Endpoint(false), "127.0.0.1:9094", restart, Some("listen"),
-        "Listen address of metrics and health probes.";
+        "Listen address for metrics and health probes.";
     "server.adminListen" ValueKind::Endpoint(true), "127.0.0.1:9095", restart, Some("admin-listen"),
-        "Listen address of the status page and its JSON API. Empty: disabled.";
+        "Listen address for the status page and its JSON API. If empty, both are disabled.";
     "server.allowRemoteAdmin" ValueKind::Flag, "false", restart, Some("allow-remote-admin"),
-        "Permit `server.adminListen` to be an address other than loopback. The port has no \
-         authentication.";
+        "Allow a non-loopback address in `server.adminListen`. The port has no authentication.";
     "server.clusterName" ValueKind::Text, "\"\"", restart, Some("cluster-name"),
-        "Name of the cluster in the header of the status page. Empty: the header shows the context \
-         of the kubeconfig or, in a pod, the `clusterGUID` of the cluster.";
+        "Cluster name shown on the status page. If empty, the page shows the kubeconfig context \
+         or, in a pod, the `clusterGUID`.";
     "server.tls.certFile" ValueKind::Text, "\"\"", restart, Some("tls-cert-file"),
-        "Path of the TLS certificate chain for `server.listen`, in PEM format. Reloaded when the \
-         file changes. Empty: plain HTTP.";
+        "Path to the PEM certificate chain for `server.listen`. Reloaded when the file changes. \
+         If empty, TLS is disabled.";
     "server.tls.keyFile" ValueKind::Text, "\"\"", restart, Some("tls-key-file"),
-        "Path of the private key for `server.tls.certFile`, in PEM format.";
+        "Path to the PEM private key for `server.tls.certFile`.";
     "leaderElection.enabled" ValueKind::Flag, "true", restart, Some("leader-elect"),
-        "Use a Lease to elect the replica that acts. Ignored with --load.";
+        "Use a Lease to elect a leader. Ignored with --load.";
     "leaderElection.leaseName" ValueKind::DnsName, "ipam-operator", restart, Some("lease-name"),
-        "Name of the Lease for leader election.";
+        "Name of the leader election Lease.";
     "leaderElection.leaseNamespace" ValueKind::DnsName, "\"\"", restart, Some("lease-namespace"),
-        "Namespace of the Lease for leader election. Empty: the value of the environment variable \
-         POD_NAMESPACE.";
+        "Namespace of the leader election Lease. If empty, the POD_NAMESPACE environment variable \
+         is used.";
     "leaderElection.leaseDuration" ValueKind::Duration(span(5, 60)), "10s", restart,
         Some("lease-duration"),
-        "Time that must pass after the last renewal of the Lease before a standby takes over.";
+        "How long a standby replica waits after the last Lease renewal before it takes over.";
     "leaderElection.grace" ValueKind::Duration(span(1, 30)), "4s", restart, Some("lease-grace"),
-        "How long before the end of `leaderElection.leaseDuration` a leader whose renewals fail \
-         stops acting. Must be shorter than `leaderElection.leaseDuration`; a value that leaves \
-         less than 1s for a renewal is reduced, with a warning.";
+        "A leader that cannot renew the Lease stops acting this long before the Lease expires. \
+         Must be shorter than `leaderElection.leaseDuration`. Reduced, with a warning, if less \
+         than 1s would remain for renewal.";
     "compatibility" ValueKind::OneOf(&["", "251a9ad"]), "\"\"", live, Some("compatibility"),
-        "Earlier version whose label values of metrics and whose JSON of `/explain` the operator \
-         uses. Empty: those of the current version.";
+        "Use the metric label values and `/explain` JSON of this earlier version. If empty, the \
+         current formats are used.";
 }
 
 /// Returns the key with a given path.

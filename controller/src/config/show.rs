@@ -46,7 +46,7 @@ pub(crate) fn lines(values: &Values, settings: Option<ControllerSettings>) -> Ve
             line.value = go_text(grace).into();
             line.source = ValueSource::Cluster;
             if grace.is_zero() {
-                line.note = "only leaked addresses of departed nodes are released".into();
+                line.note = "leaked addresses are released only on deleted nodes".into();
             }
         }
         line

@@ -114,7 +114,7 @@ fn unset_grace_period_is_shown_as_set_in_the_cluster() {
     );
     assert_eq!(
         of(settings(None)).note,
-        "only leaked addresses of departed nodes are released"
+        "leaked addresses are released only on deleted nodes"
     );
     assert_eq!(of(None).source, ValueSource::Default);
 }

@@ -180,9 +180,9 @@ impl ActionEvent {
             } => {
                 let why = match (departed, observed) {
                     (false, _) => "empty for the leak grace period, and the node has another block",
-                    (true, Observed::EmptyBlock { .. }) => "empty, and the node has departed",
+                    (true, Observed::EmptyBlock { .. }) => "empty, and the node was deleted",
                     (true, Observed::RowOnly { .. }) => {
-                        "affinity without a block, and the node has departed"
+                        "affinity without a block, and the node was deleted"
                     }
                 };
                 ActionEvent {
@@ -195,7 +195,7 @@ impl ActionEvent {
                 node: Some(node.clone()),
                 ..event(
                     ActionKind::ReleaseHost,
-                    "the node has departed, all its blocks are released",
+                    "the node was deleted, and all its blocks are released",
                 )
             },
         }
@@ -251,12 +251,12 @@ mod tests {
         assert_eq!(
             line(block),
             "1970-01-01T00:00:00Z       +0s  release-block    10.0.0.0/30             \
-             empty, and the node has departed (node a)"
+             empty, and the node was deleted (node a)"
         );
         assert_eq!(
             line(Action::ReleaseHost("a".into())),
             "1970-01-01T00:00:00Z       +0s  release-host     a                       \
-             the node has departed, all its blocks are released"
+             the node was deleted, and all its blocks are released"
         );
     }
 }

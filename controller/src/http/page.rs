@@ -130,7 +130,7 @@ fn blocks(state: &StateSnapshot<'_>, query: &PageQuery) -> Markup {
     let (shown, links) = part(&rows, SQUARES, query, "/blocks");
     html! {
         h1 { (quantity(rows.len(), "block", "blocks")) @if let Some(pool) = &query.pool {
-            " of pool " (pool) } @if let Some(node) = &query.node { " of node " (node) } }
+            " in pool " (pool) } @if let Some(node) = &query.node { " of node " (node) } }
         p.note {
             @if as_table { a href=(shown_as(None)) { "show as grid" } } @else {
                 a href=(shown_as(Some("table"))) { "show as table" } " · sort by "
@@ -145,7 +145,7 @@ fn blocks(state: &StateSnapshot<'_>, query: &PageQuery) -> Markup {
         }
         @if as_table { (parts::blocks(rows, query)) } @else { (parts::grid(shown)) (links) }
         @if let Some(node) = &query.node {
-            h2 { "Addresses of the node" }
+            h2 { "Addresses on this node" }
             (parts::addresses(state.addresses_of_node(node), state, query, "/blocks"))
         }
     }
@@ -178,13 +178,13 @@ fn block(state: &StateSnapshot<'_>, query: &PageQuery, cidr: IpNet) -> Option<Ma
             dd {
                 (parts::number(row.counts.capacity)) ": "
                 (row.counts.in_use) " in use, " (row.leaks) " leaked, "
-                (row.counts.cooling) " cooling, "
+                (row.counts.cooling) " in cooldown, "
                 (parts::number(row.counts.available)) " available"
             }
             dt { "Sequence number" }
             dd { (block.seq) }
             @if let Some(at) = block.cold_since {
-                dt { "Cooling since" }
+                dt { "In cooldown since" }
                 dd { (parts::time(state, at)) }
             }
         }
@@ -200,7 +200,7 @@ fn leaks(state: &StateSnapshot<'_>, query: &PageQuery) -> Markup {
     html! {
         h1 { (quantity(all, "leaked address", "leaked addresses")) }
         p.note {
-            "Sorted by due time; addresses that are held back are listed last."
+            "Sorted by release time. Addresses that are held back are listed last."
             @if all > LEAKS { " Only the first " (LEAKS) " are shown." }
         }
         (parts::addresses(rows, state, query, "/leaks"))
@@ -269,8 +269,8 @@ fn findings(state: &StateSnapshot<'_>, query: &PageQuery, report: &PassSummary) 
         h1 { (quantity(rows.len(), "finding", "findings")) }
         p.note {
             @match state.index_repair.at {
-                Some(at) => { "Last audit: " (parts::time(state, at)) },
-                None => "No audit has finished yet.",
+                Some(at) => { "Last consistency check: " (parts::time(state, at)) },
+                None => "No consistency check has finished yet.",
             }
         }
         @if !rows.is_empty() { (table(&columns, rows, query, "/findings")) }
@@ -280,7 +280,7 @@ fn findings(state: &StateSnapshot<'_>, query: &PageQuery, report: &PassSummary) 
 fn releases(state: &StateSnapshot<'_>, query: &PageQuery) -> Markup {
     html! {
         h1 { "Recent actions" }
-        p.note { "Newest first. The log contains all actions." }
+        p.note { "Newest actions first. For a complete list, see the operator's log." }
         (events(state, usize::MAX, query))
     }
 }

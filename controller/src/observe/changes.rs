@@ -20,13 +20,13 @@ use crate::state::view::{Gate, NotReady};
 const CLOSED_GATE_EVENT: TimeDelta = TimeDelta::seconds(60);
 
 /// Consequence of clocks that are not synchronised, for the message of the condition `ClockInStep`.
-const NOT_FREED: &str = ": addresses whose cooldown has ended are not freed";
+const NOT_FREED: &str = ", so addresses are not freed when their cooldown ends";
 
 /// Message of the condition `OtherCollectorActive` while Calico has no leak grace period.
-const CLEANS_UP_NODES: &str = "Calico's kube-controllers has no leak grace period, but unless its \
-    node controller is disabled, it still releases the addresses and blocks of a deleted node at \
-    once, despite the audit mode, pause, circuit breaker, opt-outs and the wait after a mass \
-    departure; see docs/migration.md";
+const CLEANS_UP_NODES: &str = "calico-kube-controllers has no leak grace period, but unless its \
+    node controller is disabled, it still releases the addresses and blocks of a deleted node \
+    immediately. It ignores the operator's audit mode, pause, circuit breaker and opt-outs, and \
+    does not wait after a mass deletion of nodes. See docs/migration.md";
 
 /// Consequence of an inherited leak grace period of 0, and the remedy.
 const RECLAIMING_DISABLED: &str = "leaked addresses are released only on deleted nodes, because \
@@ -71,7 +71,7 @@ impl Observer {
             ConditionType::ConfigNeedsRestart,
             !waiting.is_empty(),
             format!(
-                "the change of {} takes effect only after a restart",
+                "the change to {} takes effect only after a restart",
                 waiting.join(", ")
             ),
         );
@@ -140,17 +140,26 @@ impl Observer {
             quantity(counted.released, "was", "were"),
             state.policy.brake.share
         );
+        let numbers = format!(
+            "{} of {} pod and VM addresses {} due for release, and {} released within \
+             brake.window. The limit (brake.maxShare) is {}",
+            counted.due,
+            counted.total,
+            if counted.due == 1 { "is" } else { "are" },
+            quantity(counted.released, "was", "were"),
+            state.policy.brake.share
+        );
         let brake = state.ledger.brake.state();
         let engaged_changed = self.conditions.set(
             ConditionType::BrakeEngaged,
             brake == BrakeState::Engaged,
-            format!("releases of leaked addresses are stopped: {text}"),
+            format!("the circuit breaker is holding back releases on existing nodes. {numbers}"),
             state.now.wall,
         );
         let allowed_changed = self.conditions.set(
             ConditionType::BrakeAllowed,
             matches!(brake, BrakeState::Allowed(_)),
-            format!("brake.allow permits some releases: {text}"),
+            format!("brake.allow permits some releases despite the circuit breaker. {numbers}"),
             state.now.wall,
         );
         if (engaged_changed || allowed_changed) && pass.not_ready.is_none() {
@@ -164,7 +173,8 @@ impl Observer {
         let has_changed = self.conditions.set(
             ConditionType::MassDeparture,
             is_mass_departure,
-            "many nodes disappeared at once: their addresses wait for the leak grace period",
+            "many nodes were deleted recently, so their addresses are released only after the \
+             leak grace period",
             state.now.wall,
         );
         if is_mass_departure && (has_changed || became_active) {
@@ -182,7 +192,15 @@ impl Observer {
         let settings = state.view.settings();
         let is_collecting = settings.is_some_and(|s| s.other_collector);
         let enforces = state.policy.mode == Mode::Enforce;
+        // `ipamctl` recognises `CLEANS_UP_NODES` by the words "deleted node", so avoid them here.
         let message = if enforces {
+            "calico-kube-controllers is also configured to release leaked addresses, and its \
+             rules are less strict. To finish the migration, see docs/migration.md"
+        } else {
+            "calico-kube-controllers is configured to release leaked addresses, which is expected \
+             while the operator is in audit mode"
+        };
+        let event_text = if enforces {
             "Calico's kube-controllers is configured to release leaked addresses as well, \
              with less strict rules; to switch this off, see docs/migration.md"
         } else {
@@ -204,7 +222,7 @@ impl Observer {
                 Regarding::Controllers,
                 EventReason::OtherCollectorActive,
                 enforces,
-                message,
+                event_text,
             );
         }
     }
@@ -336,8 +354,8 @@ fn config_problem(config_file: &FollowedConfig) -> Option<String> {
 
 /// Returns what is wrong with the settings that the operator inherits from Calico.
 fn inherited_config_problem(state: &StateSnapshot<'_>) -> Option<String> {
-    let problem = "leakGracePeriod in KubeControllersConfiguration is not a valid duration, \
-        and counts as 0s unless gc.leakGracePeriod is set";
+    let problem = "leakGracePeriod in KubeControllersConfiguration is not a valid duration, and \
+        is treated as 0s unless gc.leakGracePeriod is set";
     state.view.settings()?.unclear.then(|| problem.into())
 }
 
@@ -351,8 +369,8 @@ pub(super) fn empty_kinds(empty: EmptyKinds) -> Assessment {
         (true, true) => "pods and nodes",
     };
     let message = format!(
-        "the list of {which} is empty although addresses are allocated to {which}: \
-         these addresses are kept until the list has an entry"
+        "the list of {which} is empty although addresses are allocated to {which}. The operator \
+         keeps these addresses as long as the list is empty"
     );
     Assessment {
         status: true,

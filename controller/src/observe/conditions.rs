@@ -45,42 +45,42 @@ macro_rules! conditions {
 
 conditions! {
     APIGroupStable normally true
-        "The cluster still uses the API group of Calico's objects that the operator watches.";
+        "Calico still uses the API group that the operator watches.";
     BrakeAllowed normally false
-        "The limit of the circuit breaker is exceeded, and `brake.allow` permits a number of \
-         releases."
-        otherwise "No releases are made under `brake.allow`.";
+        "The circuit breaker's limit is exceeded, but `brake.allow` permits some releases."
+        otherwise "No `brake.allow` permit is in use.";
     BrakeEngaged normally false "The circuit breaker is engaged."
         otherwise "The circuit breaker is not engaged.";
     ClockInStep normally true
         "The clocks of the operator and the API server differ by at most 30 s.";
     ClusterMatches normally true
-        "The cluster has the GUID in `datastore.clusterGUID`, or that key is empty.";
-    ConfigAccepted normally true "The configuration file of the operator is valid.";
+        "The cluster's GUID matches `datastore.clusterGUID`, or that key is empty.";
+    ConfigAccepted normally true "The operator's configuration file is valid.";
     ConfigNeedsRestart normally false
-        "The configuration file has a new value that takes effect only after a restart."
-        otherwise "No value of the configuration file waits for a restart.";
+        "A configuration change requires a restart to take effect."
+        otherwise "No configuration change requires a restart.";
     DatastoreReady normally true "Calico's datastore is not locked.";
     DependenciesResponding normally true "No remote dependency has exceeded its deadline.";
     EmptyKind normally false
-        "The list of pods or nodes is empty, although addresses are allocated to pods or nodes."
-        otherwise "No list of pods or nodes is known to be wrongly empty.";
-    IPAMConfigValid normally true "The IPAM configuration of the cluster is valid.";
+        "The pod or node list is empty, although addresses are allocated to pods or nodes."
+        otherwise "Neither the pod list nor the node list is unexpectedly empty.";
+    IPAMConfigValid normally true "Calico's IPAM configuration is valid.";
     MassDeparture normally false
-        "Many nodes have disappeared at once, and their addresses wait for the leak grace period."
-        otherwise "No mass departure of nodes within `brake.departed.window`.";
+        "Many nodes were deleted recently, so the leak grace period applies to their addresses."
+        otherwise "No mass deletion of nodes was detected within `brake.departed.window`.";
     OtherCollectorActive normally false
-        "`calico-kube-controllers` is configured to release leaked addresses as well."
+        "`calico-kube-controllers` is also configured to release leaked addresses."
         otherwise "`calico-kube-controllers` is not known to release leaked addresses.";
     Paused normally false "The operator is paused."
         otherwise "The operator is not paused.";
     ReclaimingDisabled normally false
-        "`gc.leakGracePeriod` is not set, and the value inherited from Calico is 0: leaked \
-         addresses are released only on deleted nodes."
+        "The operator inherits a leak grace period of 0 from Calico, so it releases leaked \
+         addresses only on deleted nodes."
         otherwise "The operator does not inherit a leak grace period of 0 from Calico.";
     SelfCheck normally true
-        "The cluster contains the operator's own pod, node and address. Always true outside of a pod.";
-    Synced normally true "The operator knows all objects of all required kinds.";
+        "The operator has found its own pod, node and address in the cluster, or is not running \
+         in a pod.";
+    Synced normally true "The operator's caches of all required kinds are synced.";
     WritesPermitted normally true
         "The API server has not rejected a write because of a missing permission.";
 }

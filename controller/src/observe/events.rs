@@ -49,90 +49,90 @@ macro_rules! reasons {
 }
 
 reasons! {
-    AddressesReclaimed "Node, else IPPool"
-        "Leaked addresses were released; the message has the number per rule";
-    AddressesWouldBeReclaimed "Node, else IPPool"
-        "Leaked addresses would have been released, but the mode is audit";
-    AuditDecisionContradicted "Pod, else Node"
+    AddressesReclaimed "Node, otherwise IPPool"
+        "Leaked addresses were released. The message lists the count for each rule";
+    AddressesWouldBeReclaimed "Node, otherwise IPPool"
+        "Leaked addresses would have been released in enforce mode";
+    AuditDecisionContradicted "Pod, otherwise Node"
         "The pod or node uses an address that the operator would have released in enforce mode";
     BlocksFreed "Node"
-        "Empty blocks of the node were released";
+        "The node's empty blocks were released";
     NodeCleaned "Node"
-        "All blocks and addresses of a node that no longer exists were released";
+        "All blocks and addresses of a deleted node were released";
     NodeKept "Node"
-        "A node that no longer exists still has blocks or addresses; the message has the reason";
-    HandleHeld "Pod, else Node"
-        "An address has been leaked for an hour and is kept, because another address of the same \
+        "A deleted node still has blocks or addresses";
+    HandleHeld "Pod, otherwise Node"
+        "An address has been leaked for an hour, but is kept because another address of its \
          handle is in use";
     PoolNearlyFull "IPPool"
-        "The share of assigned addresses has exceeded `events.poolNearlyFull`";
+        "The pool's utilization has exceeded `events.poolNearlyFull`";
     PoolFull "IPPool"
-        "The pool has no available address";
+        "The pool has no free addresses";
     PoolRecovered "IPPool"
-        "The pool has available addresses again";
+        "The pool has free addresses again";
     BlockLimitReached "Node"
         "The node has reached the limit of blocks per node";
     NodeLowOnRoom "Node"
-        "The node can get fewer addresses than `metrics.lowRoom`, and than its kubelet has places \
-         for pods, or competes for the last blocks; the message has the limit and the remedy";
+        "The node can get fewer than `metrics.lowRoom` addresses and has more free pod slots than \
+         addresses, or it competes for the last blocks";
     NodeWithoutRoom "Node"
-        "The next pod on the node gets no address; the message has the limit and the remedy";
+        "The node has no address left for a new pod";
     AddressConflict "Pod"
-        "The pod reports an address that is allocated to another owner, or that another pod or \
-         node reports as well";
-    AddressNotAllocated "Pod, else Node"
-        "The pod or a tunnel of the node uses an address that is not allocated";
-    AddressAdopted "Pod, else Node"
-        "Such an address was recorded again, because `gc.adopt` is set";
+        "The pod's address is allocated to another owner, or is also reported by another pod or \
+         node";
+    AddressNotAllocated "Pod, otherwise Node"
+        "The pod or the node's tunnel uses an address that is not allocated";
+    AddressAdopted "Pod, otherwise Node"
+        "The operator restored a missing allocation because `gc.adopt` is enabled";
     InconsistencyFound "the operator's pod"
-        "An audit found new kinds of inconsistencies";
+        "A consistency check found new kinds of inconsistencies";
     IndexRepaired "the operator's pod"
         "Handles or affinities were repaired";
     ReleaseBraked "the operator's pod"
-        "The circuit breaker has engaged: releases are stopped";
+        "The circuit breaker has engaged and is holding back releases on existing nodes";
     ReleaseAllowed "the operator's pod"
-        "`brake.allow` lets some addresses pass the circuit breaker";
+        "`brake.allow` permits some releases despite the circuit breaker";
     ReleaseResumed "the operator's pod"
         "The circuit breaker has disengaged";
     MassDeparture "the operator's pod"
-        "Many nodes disappeared at once: their addresses wait for the leak grace period";
+        "Many nodes were deleted recently, so the leak grace period applies to their addresses";
     GateClosed "the operator's pod"
-        "The operator has not been ready for a minute and releases nothing; the message has the \
-         reason";
+        "The operator has not been ready for a minute and is not releasing anything";
     GateOpened "the operator's pod"
         "The operator is ready again";
     DatastoreLocked "ClusterInformation"
-        "Calico's datastore is locked: `datastoreReady` is false";
+        "Calico's datastore is locked (`datastoreReady` is false)";
     IPAMConfigInvalid "the IPAM configuration"
         "The IPAM configuration is invalid";
     ConfigRejected "the operator's pod"
-        "The configuration file is invalid, and the previous values stay in force";
+        "The configuration file is invalid, so the previous values remain in effect";
     ConfigUnsafe "the operator's pod"
-        "The configuration file has a mistake that may cost an opt-out its effect, and nothing is \
-         released; the message names the entry";
+        "Releases are suspended because a configuration error might disable an opt-out";
     ConfigNeedsRestart "the operator's pod"
-        "Keys were changed that take effect after a restart";
+        "A configuration change requires a restart to take effect";
     ConfigReloaded "the operator's pod"
         "The configuration file was reloaded";
     ReleasesPaused "the operator's pod"
-        "Releases and repairs are suspended, by `paused` or by a mistake in the opt-outs";
+        "Releases and repairs are suspended because of `paused` or an invalid opt-out";
     ReleasesUnpaused "the operator's pod"
-        "Releases and repairs are no longer suspended";
+        "Releases and repairs have resumed";
     ModeChanged "the operator's pod"
         "The mode changed to enforce or audit";
     WritesForbidden "the operator's pod"
-        "The operator lacks a permission to write; the message names it";
+        "The operator is missing a write permission";
     OptOutInvalid "the annotated object"
         "The opt-out annotation is neither true nor false, and is treated as true";
-    OptOutIneffective "the labelled or annotated object, else the operator's pod"
-        "A configured opt-out matches no object and keeps nothing, or a label or annotation only looks like an opt-out";
+    OptOutIneffective "the labelled or annotated object, otherwise the operator's pod"
+        "A configured opt-out matches nothing, or a label or annotation resembles an opt-out but \
+         has no effect";
     OptOutWithoutObject "the operator's pod"
-        "A configured opt-out matches no object, but keeps the addresses or blocks that the message names";
+        "A configured opt-out refers to an object that does not exist, but still protects \
+         addresses or blocks";
     OtherCollectorActive "KubeControllersConfiguration"
-        "Calico's kube-controllers is configured to release leaked addresses as well";
+        "`calico-kube-controllers` is also configured to release leaked addresses";
     ReclaimingDisabled "KubeControllersConfiguration"
-        "The leak grace period inherited from Calico is 0: leaked addresses are released only on \
-         deleted nodes";
+        "The operator inherits a leak grace period of 0 from Calico, so it releases leaked \
+         addresses only on deleted nodes";
     BecameLeader "Lease"
         "This replica has acquired leadership";
     StoppedLeading "Lease"

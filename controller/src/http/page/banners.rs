@@ -6,6 +6,7 @@ use ipam_metrics::RUNBOOKS;
 use ipam_objects::text::quoted;
 use maud::{Markup, html};
 
+use super::verdict::sentence;
 use crate::observe::conditions::ConditionType;
 use crate::observe::snapshot::StateSnapshot;
 use crate::observe::status::PassSummary;
@@ -16,11 +17,11 @@ pub(super) fn notes(report: &PassSummary) -> Markup {
     html! {
         @if let Some(note) = &report.note { p.banner { "Note: " (note) "." } }
         @if report.simulated { p.banner {
-            "Simulation: no cluster is changed." } }
+            "This is a simulation. No cluster is changed." } }
         @if report.mode == Some(Mode::Audit) { p.banner {
-            "Audit mode: the operator only shows what it would release." } }
+            "The operator is in audit mode, so it only shows what it would release." } }
         @if !report.active && !report.leader.is_empty() { p.banner {
-            "This replica is a standby. To see the page of the leader, run "
+            "This replica is a standby. To see the leader's status page, run "
             code { "kubectl " @if !report.namespace.is_empty() {
                 "-n " (quoted(&report.namespace)) " " }
                 "port-forward " (quoted(&format!("pod/{}", report.leader))) " " (admin_port(report)) } "." } }
@@ -34,7 +35,7 @@ pub(super) fn alerts(state: Option<&StateSnapshot<'_>>, report: &PassSummary) ->
     let bad = bad.filter(|(kind, _)| !Condition::is_expected(kind.as_str(), is_audit_mode));
     html! {
         @if let Some(why) = &report.unready { div.alert role="alert" {
-            "Not ready, nothing is released: " (why) } }
+            "The operator is not ready and is not releasing anything. " (sentence(why)) } }
         @for (kind, condition) in bad { div.alert role="status" {
             strong { (kind.as_str()) } " " (condition.message)
             @if kind == ConditionType::BrakeEngaged { (brake(state, report)) }
@@ -57,8 +58,8 @@ fn brake(state: Option<&StateSnapshot<'_>>, report: &PassSummary) -> Markup {
     html! {
         @if let Some(state) = state { ul { @for ((pool, reason), n) in state.braked() { li {
             (n) " in pool " (pool) ": " (reason) } } } }
-        "Examine some of the " a href="/leaks" { "leaks" } ". If their release is correct, permit "
-        "it " (PROPOSAL) " (" (runbook(RUNBOOKS, "ipamreleasesbraked")) "):"
+        "Check a few of the " a href="/leaks" { "leaks" } ". If the addresses really are leaked, "
+        "permit their release " (PROPOSAL) " (" (runbook(RUNBOOKS, "ipamreleasesbraked")) "):"
         @if let Some((due, now)) = due.zip(now) { pre { (proposed_values(due, now)) } }
     }
 }
@@ -105,7 +106,7 @@ mod tests {
         report.conditions.set(engaged, true, "", Time::UNIX_EPOCH);
         let html = notes(&report).into_string() + &alerts(None, &report).into_string();
         for part in [
-            "Simulation: no cluster is changed",
+            "This is a simulation",
             "Note: this is a Canal cluster.",
             "port-forward pod/ipam-0 8080",
             "#ipamreleasesbraked",

@@ -33,7 +33,7 @@ pub(super) fn overview(
     html! {
         div.sums {
             div { b { (sum(|r| r.counts.in_use)) } span { "in use" } }
-            div { b { (sum(|r| r.counts.cooling)) } span { "cooling" } }
+            div { b { (sum(|r| r.counts.cooling)) } span { "in cooldown" } }
             div { b { (blocks.len()) } span { "block" @if blocks.len() != 1 { "s" } } }
             div { b.leak[leaks > 0] { (leaks) } span { a href="/leaks" { "leaked" } } }
             (releases_tile(state, outlook))
@@ -44,10 +44,10 @@ pub(super) fn overview(
         (parts::legend())
         (parts::pools(pools, query, "/"))
         h2 { a href="/blocks" { "Blocks" } }
-        p.note { "Each square is a block: " (parts::SQUARES_KEY) "." }
+        p.note { "Each square represents a block: " (parts::SQUARES_KEY) "." }
         div.first-blocks { (parts::grid(&blocks[..blocks.len().min(SQUARES)])) }
         (show_all("/blocks", blocks.len(), FEW_SQUARES))
-        h2 { "Next pass" }
+        h2 { "Next reconciliation" }
         (next_pass(state, report, outlook))
         h2 { a href="/leaks" { "Leaks" } }
         @if leaks == 0 { p.note { "None." } } @else {
@@ -96,7 +96,7 @@ fn findings_tile(state: &StateSnapshot<'_>) -> Markup {
     let link = |text: &str| html! { span { a href="/findings" { (text) } } };
     html! {
         @if audit.at.is_none() && all == 0 {
-            div { b.soft { "?" } (link("no audit yet")) }
+            div { b.soft { "?" } (link("not checked yet")) }
         } @else if errors > 0 {
             div.bad {
                 b { (quantity(errors, "error", "errors")) }
@@ -118,21 +118,25 @@ fn audit_record(state: &StateSnapshot<'_>) -> Markup {
         return html! {};
     };
     html! {
-        h2 { "Record of audit mode" }
+        h2 { "Audit mode results" }
         div.sums {
             div { b { (counts.decided) } span { "would have been released" } }
-            div { b { (counts.released_elsewhere) } span { "of these released by something else" } }
+            div {
+                b { (counts.released_elsewhere) } span { "of these released by another component" }
+            }
             div.bad[counts.contradicted > 0] {
-                b { (counts.contradicted) } span { "of these found to be in use" }
+                b { (counts.contradicted) } span { "of these later found in use" }
             }
         }
         p.note {
-            "This replica has counted these addresses since " (parts::time(state, since)) ". "
+            "This replica has been counting since " (parts::time(state, since)) ". "
             @if counts.contradicted > 0 {
-                "Enforce mode would have released an address in use. Search the log for "
+                "In enforce mode, the operator would have released an address that was in use. "
+                "To find the address, search the log for "
                 code { "audit decision contradicted" } "."
             } @else if counts.decided == 0 {
-                "Without any decision, the record does not show whether enforce mode is safe."
+                "The operator has not selected any address for release yet, so these results do "
+                "not show whether enforce mode is safe."
             }
         }
     }
@@ -148,7 +152,7 @@ fn released(state: &StateSnapshot<'_>) -> Markup {
     };
     html! {
         @if count > 0 { p.note {
-            (who) " has released " (quantity(count, "address", "addresses")) " since its start."
+            (who) " has released " (quantity(count, "address", "addresses")) " since it started."
         } }
     }
 }
@@ -163,11 +167,11 @@ fn next_pass(state: &StateSnapshot<'_>, report: &PassSummary, outlook: Outlook) 
         state.policy.mode.as_str()
     };
     let why_idle = html! {
-        "No changes are made (" (idle) "). "
+        "This replica is not making changes (" (idle) "). "
         @if outlook.braked > 0 {
             "Otherwise, the circuit breaker would hold back "
             (quantity(outlook.braked, "release", "releases"))
-            " until you permit them, because so large a share of the addresses is leaked. "
+            ", because an unusually large share of the addresses is leaked. "
         }
     };
     let Some((at, plan)) = state.next_plan() else {
@@ -176,7 +180,8 @@ fn next_pass(state: &StateSnapshot<'_>, report: &PassSummary, outlook: Outlook) 
     };
     html! {
         p.note {
-            "The next pass is due in " (span((at - state.now.steady).max(TimeDelta::zero()))) ". "
+            "The next reconciliation is in "
+            (span((at - state.now.steady).max(TimeDelta::zero()))) ". "
             @if !state.policy.writes() { (why_idle) }
             @if plan.actions.is_empty() { "No actions are planned." }
         }
@@ -192,7 +197,7 @@ fn next_pass(state: &StateSnapshot<'_>, report: &PassSummary, outlook: Outlook) 
         }
         @if plan.actions.len() > FEW { p.note { "… and " (plan.actions.len() - FEW) " more." } }
         @if plan.waiting > 0 { p.note {
-            "Addresses that wait for the circuit breaker or the rate limit: " (plan.waiting)
+            "Addresses held back by the circuit breaker or the rate limit: " (plan.waiting)
         } }
     }
 }

@@ -76,7 +76,8 @@ pub(super) fn frame(
                         placeholder="address, pod, node, pool or handle" value=[search_text]; }
                     small.soft {
                         @if !report.guid.is_empty() { "cluster " (report.guid) " · " }
-                        @if let Some(at) = report.finished { "last pass " (seconds(at)) " · " }
+                        @if let Some(at) = report.finished {
+                            "last reconciliation " (seconds(at)) " · " }
                         "version " (version_and_revision())
                     }
                 }
@@ -130,7 +131,7 @@ pub(super) fn bar(counts: &Counts, leaks: u128) -> Markup {
     let segments = [
         segment("in-use", "in use", counts.in_use),
         segment("leaked", "leaked", leaks),
-        segment("cooling", "cooling", counts.cooling),
+        segment("cooling", "in cooldown", counts.cooling),
         segment(
             "reserved",
             "reserved",
@@ -159,13 +160,13 @@ pub(super) fn bar(counts: &Counts, leaks: u128) -> Markup {
 
 /// Legend of the squares of blocks.
 pub(super) const SQUARES_KEY: &str =
-    "darker squares have more addresses in use, framed squares have leaks";
+    "darker squares have more addresses in use, and outlined squares contain leaks";
 
 /// Renders the legend of the colours.
 pub(super) fn legend() -> Markup {
     html! {
         div.key { @for (class, name) in [("in-use", "in use"), ("leaked", "leaked"),
-            ("cooling", "cooling"), ("reserved", "reserved"), ("available", "available")] {
+            ("cooling", "in cooldown"), ("reserved", "reserved"), ("available", "available")] {
             span { svg viewBox="0 0 1 1" aria-hidden="true" {
                 rect class=(class) width="1" height="1" {} } (name) }
         } }
@@ -197,7 +198,7 @@ pub(super) fn pools(rows: Vec<PoolView>, query: &PageQuery, path: &str) -> Marku
     columns.extend(pool_block_columns());
     columns.push(Column::number(
         "room",
-        "Nodes low on room",
+        "Nodes low on addresses",
         short_nodes_cell,
         |a, b| a.short.cmp(&b.short),
     ));
@@ -226,7 +227,7 @@ fn short_nodes_cell(pool: &PoolView) -> Markup {
     };
     html! {
         span.full[without_room > 0].leak[low > 0 && without_room == 0] { (low) }
-        @if without_room > 0 { div.soft { (without_room) " without room" } }
+        @if without_room > 0 { div.soft { (without_room) " with none left" } }
     }
 }
 
@@ -247,7 +248,7 @@ fn pool_address_columns() -> [Column<PoolView>; 5] {
         ),
         Column::number(
             "cooling",
-            "Cooling",
+            "In cooldown",
             |r| html! { (number(r.counts.cooling)) },
             |a, b| a.counts.cooling.cmp(&b.counts.cooling),
         ),
@@ -322,7 +323,7 @@ pub(super) fn blocks(rows: Vec<BlockView>, query: &PageQuery) -> Markup {
         ),
         Column::number(
             "cooling",
-            "Cooling",
+            "In cooldown",
             |r| html! { (r.counts.cooling) },
             |a, b| a.counts.cooling.cmp(&b.counts.cooling),
         ),
@@ -357,7 +358,7 @@ fn square(block: &BlockView) -> Markup {
         1 + (block.share() * 4.0) as u32
     };
     let label = format!(
-        "{} · {} · {} of {} in use, {} cooling, {} leaked",
+        "{} · {} · {} of {} in use, {} in cooldown, {} leaked",
         block.cidr,
         block.owner(),
         counts.in_use,

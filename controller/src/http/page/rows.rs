@@ -404,7 +404,7 @@ pub(super) fn describe(action: &Action) -> ActionDescription {
         Action::ReleaseHost(node) => ActionDescription {
             what: "clean up node",
             object: node.clone(),
-            why: "the node has departed, all its blocks are released",
+            why: "the node was deleted, and all its blocks are released",
         },
     }
 }

@@ -21,8 +21,8 @@ pub(super) fn verdict(
     let doctor = html! { code { (Command::ipamctl("doctor").line(target)) } };
     let Ok(diagnosis) = diagnosis else {
         return html! { section.verdict.incomplete {
-            h1 { "No verdict: the operator does not know the whole cluster." }
-            p.note { (doctor) " reads the cluster itself." }
+            h1 { "IPAM health is unknown, because the operator cannot see the whole cluster." }
+            p.note { "Run " (doctor) " to check the cluster directly." }
         } };
     };
     let problems = &diagnosis.problems;
@@ -46,11 +46,13 @@ pub(super) fn verdict(
             }
             p.note {
                 @if let Some(at) = state.index_repair.at {
-                    "The verdict rests on the " a href="/findings" { "findings" }
-                    " of the last audit, " (span(state.now.wall - at)) " ago. "
+                    "This summary uses the " a href="/findings" { "findings" }
+                    " of the last consistency check, which ran "
+                    (span(state.now.wall - at)) " ago. "
                     "Address conflicts are checked continuously. "
                 }
-                (doctor) " checks everything now, and tries each waiting pod."
+                "Run " (doctor) " for an up-to-date check that also covers each pod that is "
+                "waiting for an IP address."
             }
         }
     }
@@ -105,7 +107,7 @@ fn step(step: &Step, target: &Target) -> Markup {
 }
 
 /// Renders a clause as a sentence. A name at its start keeps its spelling.
-fn sentence(clause: &str) -> Markup {
+pub(super) fn sentence(clause: &str) -> Markup {
     let first_word = clause.split([' ', ',', ':']).next().unwrap_or_default();
     let mut text = clause.to_owned();
     if !first_word.is_empty() && first_word.bytes().all(|byte| byte.is_ascii_lowercase()) {

@@ -35,7 +35,9 @@ pub(super) fn lines(document: &Document) -> Vec<String> {
         lines.extend(breaker(hold, document));
     } else if summary.stopped {
         lines.push(String::new());
-        lines.push("The simulation ends after one day; further actions are due later.".into());
+        lines.push(
+            "The simulation stopped after one simulated day. More actions are due later.".into(),
+        );
     }
     lines
 }
@@ -92,21 +94,24 @@ fn untouched(document: &Document) -> String {
 fn cause(state: AnyLeakState) -> &'static str {
     let state = match state {
         AnyLeakState::Basic(state) => state,
-        AnyLeakState::NodeNotReady => return "a node that is not ready keeps its leaks",
+        AnyLeakState::NodeNotReady => {
+            return "the node is not ready, so containers may still be \
+            running";
+        }
         AnyLeakState::Kept => LeakState::HandleHeld,
     };
     match state {
         LeakState::OptedOut => "excluded by an opt-out",
         LeakState::HandleHeld => "not safe to release, as explained above",
         LeakState::WithNode => {
-            "a deleted node keeps its tunnel addresses until its others are gone"
+            "a deleted node's tunnel addresses are released after its other addresses"
         }
         LeakState::Grace => "the grace period has not ended",
-        LeakState::GcOff => "a grace period of 0 turns releases off; try --leak-grace-period 15m",
-        LeakState::Audit => "audit mode only reports; try --mode enforce",
-        LeakState::Paused => "the operator is paused; try --paused=false",
+        LeakState::GcOff => "a grace period of 0 disables releases (try --leak-grace-period 15m)",
+        LeakState::Audit => "audit mode does not release addresses (try --mode enforce)",
+        LeakState::Paused => "the operator is paused (try --paused=false)",
         LeakState::Brake => "the circuit breaker is engaged",
-        LeakState::Due => "due, but not released before the end",
+        LeakState::Due => "due, but not released before the simulation ended",
     }
 }
 
@@ -121,13 +126,13 @@ fn breaker(hold: &BreakerHold, document: &Document) -> Vec<String> {
             quantity(hold.held, "release", "releases")
         ),
         format!(
-            "{} of {} addresses of pods and VMs would be released, and brake.maxShare is {}.",
+            "{} of {} pod and VM addresses would be released, which exceeds brake.maxShare ({}).",
             hold.held + hold.released,
             hold.total + hold.released,
             hold.limit
         ),
-        "To simulate without the circuit breaker, try --brake-max-share 1".into(),
-        "On a cluster, it holds them until a person acts:".into(),
+        "To simulate without the circuit breaker, use --brake-max-share 1".into(),
+        "In a real cluster, these releases need manual action:".into(),
     ];
     lines.extend(steps(&hold.steps, &document.target, "  "));
     lines

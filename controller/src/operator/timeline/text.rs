@@ -61,7 +61,7 @@ impl Document {
             format!("  {severity}: {object}: {} ({kind})", finding["message"])
         });
         section("Findings", findings.collect());
-        section("What the operator leaves to you", self.remedies());
+        section("Problems that need manual action", self.remedies());
         section("Summary", summary::lines(self));
         out
     }
@@ -141,7 +141,7 @@ fn actions(
             count => quantity(count, "address", "addresses"),
         };
         lines.push(format!(
-            "  {verb} {addresses} for reuse: released earlier, and the cooldown has ended"
+            "  {verb} {addresses} for reuse, because the cooldown has ended"
         ));
     }
     let others = events
@@ -176,7 +176,7 @@ fn action(event: &ActionEvent, departed: &BTreeSet<&str>, braked: &BTreeSet<IpAd
     {
         // This explains why some addresses do not wait for the grace period.
         if event.ip.is_some() && departed.contains(node) {
-            line += &format!(" (departed node {node})");
+            line += &format!(" (deleted node {node})");
         } else {
             line += &format!(" (node {node})");
         }
