@@ -1,34 +1,31 @@
 global:
-  # -- Image registry for all charts of a parent chart. Takes precedence over `image.registry`.
+  # -- Image registry shared with a parent chart. Overrides `image.registry`.
   imageRegistry: ""
-  # -- Image pull secrets for all charts of a parent chart, as names or as objects with a `name`.
-  # They are added to `imagePullSecrets`.
+  # -- Image pull secrets shared with a parent chart, as names or objects with a `name`. Added to
+  # `imagePullSecrets`.
   imagePullSecrets: []
 
-# -- Replaces the chart name in labels and in the names of objects. Empty: `ipam-operator`.
+# -- Overrides the chart name in labels and object names.
 nameOverride: ""
-# -- Replaces the full name of all objects. Empty: derived from the names of the Helm release and
-# the chart.
+# -- Overrides the object name, which is otherwise derived from the release and chart names.
 fullnameOverride: ""
-# -- Namespace of all namespaced objects, unless a value below sets another one. Empty: the
-# namespace of the Helm release.
+# -- Overrides the namespace of the Helm release.
 namespaceOverride: ""
-# -- Labels to add to the objects of the chart and to the pods of the operator.
+# -- Labels to add to all objects and to the operator pods.
 commonLabels: {}
-# -- Names of Secrets with credentials for the image registry, for example `[{name:
-# registry-credentials}]`.
+# -- Image pull secrets, for example `[{name: registry-credentials}]`.
 imagePullSecrets: []
 
-# -- Number of replicas. One replica is the leader and releases addresses; the others are standbys
-# and take over if the leader fails. A Deployment that was
-# [scaled to 0](../../docs/operations.md#stopping-the-operator) stays at 0 during upgrades.
+# -- Number of replicas. The leader releases addresses, and a standby replica takes over if the
+# leader fails. Upgrades do not restart a Deployment that was [scaled to
+# 0](../../docs/operations.md#stopping-the-operator).
 replicaCount: 2
 # -- Number of old ReplicaSets to keep for rollbacks.
 revisionHistoryLimit: 10
-# -- Update strategy of the Deployment. By default, an update creates no additional pod, because
-# this pod would need an address, and the pool may be full. With one replica, this default becomes
-# `Recreate`, so that `helm --wait` waits for the pod. An update then waits until the old pod is
-# gone, even on an unreachable node; `strategy.rollingUpdate.maxSurge=1` avoids that.
+# -- Update strategy of the Deployment. The default creates no surge pod, because a full pool would
+# have no address for it. With one replica, the default is `Recreate`, so that `helm --wait` waits
+# for the new pod. `Recreate` waits for the old pod to terminate, even on an unreachable node. To
+# avoid this, set `strategy.rollingUpdate.maxSurge=1`.
 strategy:
   type: RollingUpdate
   rollingUpdate:
@@ -36,23 +33,22 @@ strategy:
     maxUnavailable: 1
 
 image:
-  # -- Image registry. Empty: the default registry of the container runtime.
+  # -- Image registry. Defaults to the container runtime's default registry.
   registry: ""
   # -- Image repository.
   repository: ipam-operator
-  # -- Image tag. Empty: the `appVersion` of the chart. Nodes keep the image that they have for a tag,
-  # so give each image its own, as `release/tag` does.
+  # -- Image tag. Defaults to the chart's `appVersion`. Nodes cache images by tag, so use a unique
+  # tag for each build, as `release/tag` does.
   tag: ""
-  # -- Image digest, for example `sha256:…`. If set, `image.tag` is ignored.
+  # -- Image digest, for example `sha256:…`. Overrides `image.tag`.
   digest: ""
   # -- Image pull policy: `Always`, `IfNotPresent` or `Never`.
   pullPolicy: IfNotPresent
 
-# -- Content of the operator's configuration file, described in
-# [docs/reference/configuration.md](../../docs/reference/configuration.md). If `mode` is not set, empty or `audit`,
-# the operator reports leaked addresses and releases none. Check its reports, then set
-# `mode: enforce`. An [upgrade from the first version](../../docs/upgrading.md) without `mode` keeps
-# the mode that was in effect.
+# -- Contents of the operator's [configuration file](../../docs/reference/configuration.md). If
+# `mode` is unset or empty, the operator runs in audit mode and only reports leaked addresses. The
+# exception is an [upgrade from the first version](../../docs/upgrading.md) with `mode` unset, which
+# keeps the previous mode.
 config:
   # mode: audit
   log:
@@ -63,27 +59,26 @@ config:
 serviceAccount:
   # -- Create a ServiceAccount.
   create: true
-  # -- Name of the ServiceAccount. Empty: the full name of the objects if `serviceAccount.create` is
-  # true, otherwise `default`.
+  # -- Name of the ServiceAccount. Defaults to the Deployment's name, or to `default` if
+  # `serviceAccount.create` is false.
   name: ""
   # -- Annotations to add to the ServiceAccount.
   annotations: {}
   # -- Labels to add to the ServiceAccount.
   labels: {}
-  # -- Mount the API token of the ServiceAccount into the pods. The operator needs a token: set this
-  # to false only if you mount one with `extraVolumes`.
+  # -- Mount the ServiceAccount token into the pods. Disable this only if you mount a token with
+  # `extraVolumes`.
   automountServiceAccountToken: true
 
 rbac:
   # -- Create roles and role bindings. They grant only the permissions that `config.mode`,
   # `config.gc.indexRepair` and `config.gc.adopt` require.
   create: true
-  # -- API groups of Calico's objects to grant access to. Restrict the list to the API group that
-  # your cluster uses. With only one of them, the operator cannot follow Calico's migration to
-  # `projectcalico.org/v3`: grant both before it starts.
+  # -- Calico API groups that the operator can access. You can remove the group that your cluster
+  # does not use, but the operator needs both during Calico's migration to `projectcalico.org/v3`.
   apiGroups: [crd.projectcalico.org, projectcalico.org]
-  # -- Grant read access to KubeVirt's virtual machines. Without this access,
-  # `config.gc.kubevirt` defaults to `off`, and addresses of virtual machines are never released.
+  # -- Grant read access to KubeVirt VMs. If false, `config.gc.kubevirt` defaults to `off`, and VM
+  # addresses are never released.
   kubevirt: true
   # -- Additional rules for the ClusterRole.
   extraRules: []
@@ -96,8 +91,8 @@ deploymentLabels: {}
 podAnnotations: {}
 # -- Labels to add to the pods.
 podLabels: {}
-# -- Security context of the pods. `runAsUser` is not set, so that OpenShift can assign a user ID;
-# elsewhere the image runs as user 65532.
+# -- Pod security context. `runAsUser` is unset so that OpenShift can assign a user ID. Elsewhere,
+# the image runs as user 65532.
 podSecurityContext:
   runAsNonRoot: true
   seccompProfile:
@@ -108,34 +103,31 @@ securityContext:
   readOnlyRootFilesystem: true
   capabilities:
     drop: [ALL]
-# -- Run the pods in the network namespace of the host, so that the operator can start when no pool
-# has a free address. Requires a namespace that admits privileged pods, and free ports on the
-# nodes.
+# -- Use the host network, so that the operator can start even if all pools are full. Requires a
+# namespace that allows privileged pods, and free ports on the nodes.
 hostNetwork: false
-# -- Run the pods in the user namespace of the host (`true`) or in their own (`false`). `null`: the
-# default of the cluster.
+# -- Whether the pods use the host's user namespace. If null, the cluster default applies.
 hostUsers: null
-# -- DNS policy of the pods. Empty: `ClusterFirstWithHostNet` if `hostNetwork` is true, otherwise
-# `ClusterFirst`.
+# -- Pod DNS policy. Defaults to `ClusterFirst`, or to `ClusterFirstWithHostNet` with `hostNetwork`.
 dnsPolicy: ""
-# -- DNS settings of the pods, in addition to those of `dnsPolicy`.
+# -- Additional pod DNS settings.
 dnsConfig: {}
-# -- Entries to add to the file `/etc/hosts` of the pods.
+# -- Entries to add to `/etc/hosts` in the pods.
 hostAliases: []
-# -- Inject environment variables for each Service of the namespace into the pods.
+# -- Inject Service environment variables into the pods.
 enableServiceLinks: false
-# -- Time in seconds that a pod has to shut down before it is killed. At least 15, because a release
-# in progress has 10 seconds to finish.
+# -- Seconds that a pod has to shut down. Must be at least 15, because an address release in
+# progress gets 10 seconds to finish.
 terminationGracePeriodSeconds: 30
-# -- PriorityClass of the pods. Empty: the default priority of the cluster, for namespaces in which
-# a ResourceQuota does not permit `system-cluster-critical`.
+# -- PriorityClass of the pods. Set to `""` if a ResourceQuota does not allow
+# `system-cluster-critical`.
 priorityClassName: system-cluster-critical
-# -- RuntimeClass of the pods. Empty: the default container runtime of the nodes.
+# -- RuntimeClass of the pods.
 runtimeClassName: ""
-# -- Scheduler of the pods. Empty: the default scheduler of the cluster.
+# -- Scheduler for the pods.
 schedulerName: ""
-# -- Resource requests and limits of the operator container. The memory that it needs by cluster
-# size is in [the manual](../../docs/operations.md#large-clusters). There is no CPU limit by default.
+# -- Resource requests and limits of the operator container. See [sizing for large
+# clusters](../../docs/operations.md#large-clusters).
 resources:
   requests:
     cpu: 50m
@@ -143,24 +135,21 @@ resources:
   limits:
     memory: 1Gi
 
-# -- Fields to override in the startup probe. By default, the probe requests `/healthz` every 2
-# seconds, and the container is restarted after 30 consecutive failures. `exec`, `grpc` or
-# `tcpSocket` replaces the request.
+# -- Overrides for the startup probe, which checks `/healthz` every 2 seconds with a failure
+# threshold of 30. Setting `exec`, `grpc` or `tcpSocket` replaces the HTTP check.
 startupProbe: {}
-# -- Fields to override in the liveness probe. By default, the probe requests `/healthz` every 10
-# seconds, and the container is restarted after 3 consecutive failures. `exec`, `grpc` or
-# `tcpSocket` replaces the request.
+# -- Overrides for the liveness probe, which checks `/healthz` every 10 seconds with a failure
+# threshold of 3. Works like `startupProbe`.
 livenessProbe: {}
-# -- Fields to override in the readiness probe. By default, the probe requests `/readyz` every 5
-# seconds, and the pod counts as not ready after 2 consecutive failures. `exec`, `grpc` or
-# `tcpSocket` replaces the request.
+# -- Overrides for the readiness probe, which checks `/readyz` every 5 seconds with a failure
+# threshold of 2. Works like `startupProbe`.
 readinessProbe: {}
 
-# -- Node selector of the pods.
+# -- Node selector for the pods.
 nodeSelector:
   kubernetes.io/os: linux
-# -- Affinity rules of the pods. By default, the pods run on nodes of the CPU architectures for which
-# the image is built, and avoid each other's nodes unless you set `podAntiAffinity` here or
+# -- Affinity rules for the pods. The default requires a supported CPU architecture. The chart also
+# places replicas on different nodes where possible, unless you set `podAntiAffinity` or
 # `topologySpreadConstraints`.
 affinity:
   nodeAffinity:
@@ -170,8 +159,8 @@ affinity:
             - key: kubernetes.io/arch
               operator: In
               values: [amd64, arm64]
-# -- Tolerations of the pods. By default, the pods may run on control-plane nodes, and are evicted
-# from a node that is not ready or unreachable after 60 seconds.
+# -- Tolerations for the pods. By default, the pods can run on control plane nodes, and are evicted
+# after 60 seconds if their node is not ready or unreachable.
 tolerations:
   - key: node-role.kubernetes.io/control-plane
     operator: Exists
@@ -186,27 +175,25 @@ tolerations:
     operator: Exists
     effect: NoExecute
     tolerationSeconds: 60
-# -- Topology spread constraints of the pods. Empty: the pods are spread over nodes and zones if
+# -- Topology spread constraints. If empty, the pods are spread across nodes and zones where
 # possible.
 topologySpreadConstraints: []
 
 podDisruptionBudget:
-  # -- Create a PodDisruptionBudget. It is omitted if `replicaCount` is 1 or less.
+  # -- Create a PodDisruptionBudget if `replicaCount` is greater than 1.
   enabled: true
-  # -- Maximum number or percentage of pods that may be unavailable during voluntary disruptions.
-  # Ignored if `podDisruptionBudget.minAvailable` is set.
+  # -- Maximum number or percentage of unavailable pods. Ignored if
+  # `podDisruptionBudget.minAvailable` is set.
   maxUnavailable: 1
-  # -- Minimum number or percentage of pods that must remain available during voluntary disruptions.
-  # `null`: `podDisruptionBudget.maxUnavailable` applies.
+  # -- Minimum number or percentage of available pods.
   minAvailable: null
-  # -- Eviction policy for pods that are not ready: `AlwaysAllow` or `IfHealthyBudget`. With the
-  # default, such pods never block the draining of a node.
+  # -- `AlwaysAllow` or `IfHealthyBudget`. With `AlwaysAllow`, pods that are not ready never block a
+  # node drain.
   unhealthyPodEvictionPolicy: AlwaysAllow
 
 metrics:
   service:
-    # -- Create a headless Service for metrics. It includes all replicas, even those that are not
-    # ready.
+    # -- Create a headless metrics Service, which includes replicas that are not ready.
     enabled: true
     # -- Port of the metrics Service.
     port: 9094
@@ -215,206 +202,187 @@ metrics:
     # -- Labels to add to the metrics Service.
     labels: {}
     # -- IP family policy of the metrics Service: `SingleStack`, `PreferDualStack` or
-    # `RequireDualStack`. Empty: the default of the cluster.
+    # `RequireDualStack`.
     ipFamilyPolicy: ""
-    # -- IP families of the metrics Service: `IPv4`, `IPv6` or both. Empty: the default of the
-    # cluster.
+    # -- IP families of the metrics Service: `IPv4`, `IPv6` or both.
     ipFamilies: []
   tls:
-    # -- Name of a Secret with `tls.crt` and `tls.key`, to serve metrics and probes over TLS. The
-    # certificate is reloaded when the Secret changes. Empty: plain HTTP, unless
-    # `config.server.tls` names a certificate.
+    # -- Secret with `tls.crt` and `tls.key` for serving metrics and probes over TLS. Changes are
+    # reloaded automatically. If empty, the operator uses plain HTTP unless `config.server.tls` is
+    # set.
     secretName: ""
 
 adminPage:
-  # -- Make the admin port, with the status page, reachable from other pods. By default, it is
-  # reachable only with `kubectl port-forward`. The port has no authentication and shows the names
-  # of pods.
+  # -- Allow other pods to reach the admin port, which serves the status page. The port has no
+  # authentication and reveals pod names. If false, use `kubectl port-forward`.
   expose: false
-  # -- Number of the admin port if `adminPage.expose` is true.
+  # -- Admin port number if `adminPage.expose` is true.
   port: 9095
-  # -- Permit `adminPage.expose` without `networkPolicy.enabled`. Without a network policy, every
-  # pod of the cluster can read the status page.
+  # -- Allow `adminPage.expose` without `networkPolicy.enabled`. Every pod in the cluster can then
+  # read the status page.
   acknowledgeOpen: false
 
 serviceMonitor:
-  # -- Create a ServiceMonitor for the Prometheus operator. Cannot be combined with
-  # `podMonitor.enabled`.
+  # -- Create a ServiceMonitor. Cannot be combined with `podMonitor.enabled`.
   enabled: false
-  # -- What to do if the cluster does not serve the kind ServiceMonitor: `skipIfMissing` omits it,
-  # `failIfMissing` fails, and `alwaysRender` creates it. Where the kinds of the cluster are unknown,
-  # as in a plain `helm template`, `skipIfMissing` creates it too.
+  # -- What to do if the CRD is not installed: `skipIfMissing`, `failIfMissing` or `alwaysRender`.
+  # If Helm cannot query the cluster, as in `helm template`, `skipIfMissing` still renders the
+  # object.
   renderMode: skipIfMissing
-  # -- Namespace of the ServiceMonitor. Empty: the namespace of the operator.
+  # -- Namespace of the ServiceMonitor. Defaults to the operator's namespace.
   namespace: ""
-  # -- Labels to add to the ServiceMonitor, for example those that your Prometheus selects.
+  # -- Labels to add to the ServiceMonitor, for example to match your Prometheus selector.
   additionalLabels: {}
   # -- Annotations to add to the ServiceMonitor.
   annotations: {}
-  # -- Label of the Service whose value becomes the label `job` of the metrics. Empty: `job` is
-  # `ipam-operator`, or `nameOverride` if `prometheusRule.selector` selects only that job.
+  # -- Service label to use as the `job` label. If empty, `job` is `ipam-operator`, or
+  # `nameOverride` if `prometheusRule.selector` matches only that name.
   jobLabel: ""
-  # -- Labels of the Service to copy to the metrics.
+  # -- Service labels to copy to the metrics.
   targetLabels: []
-  # -- Labels of the pods to copy to the metrics.
+  # -- Pod labels to copy to the metrics.
   podTargetLabels: []
-  # -- Interval between two scrapes.
+  # -- Scrape interval.
   interval: 30s
-  # -- Timeout of a scrape. A shorter interval takes its place.
+  # -- Scrape timeout, capped at the scrape interval.
   scrapeTimeout: 25s
-  # -- Keep the labels of the operator's metrics if they conflict with target labels. If false,
-  # Prometheus renames the label `node` to `exported_node`, which the dashboards do not use.
+  # -- Keep metric labels that conflict with target labels. If false, Prometheus renames `node` to
+  # `exported_node`, which the dashboards do not use.
   honorLabels: true
-  # -- Maximum number of samples per scrape; Prometheus rejects a scrape that exceeds it. 0: no
-  # limit. [docs/reference/metrics.md](../../docs/reference/metrics.md) shows the number of series by cluster size.
+  # -- Maximum number of [samples](../../docs/reference/metrics.md) per scrape. Prometheus rejects
+  # larger scrapes. 0 means no limit.
   sampleLimit: 0
-  # -- Relabeling rules to apply to the targets before a scrape.
+  # -- Relabeling rules for targets.
   relabelings: []
-  # -- Relabeling rules to apply to the samples after a scrape.
+  # -- Relabeling rules for samples.
   metricRelabelings: []
-  # -- TLS settings for scrapes, for example `{serverName: …}`. Empty: if `metrics.tls.secretName`
-  # is set, Prometheus does not verify the certificate.
+  # -- TLS settings for scrapes, for example `{serverName: …}`. If empty, Prometheus does not verify
+  # the certificate from `metrics.tls.secretName`.
   tlsConfig: {}
-  # -- Further settings of the scraped endpoint, in the format of a ServiceMonitor, for example
-  # `{proxyUrl: …}`. They take precedence over the values above.
+  # -- Additional endpoint settings, for example `{proxyUrl: …}`. These override the other
+  # `serviceMonitor` values.
   endpoint: {}
 
 podMonitor:
-  # -- Create a PodMonitor for the Prometheus operator. Cannot be combined with
-  # `serviceMonitor.enabled`.
+  # -- Create a PodMonitor. Cannot be combined with `serviceMonitor.enabled`.
   enabled: false
-  # -- What to do if the cluster does not serve the kind PodMonitor: `skipIfMissing` omits it,
-  # `failIfMissing` fails, and `alwaysRender` creates it. Where the kinds of the cluster are unknown,
-  # as in a plain `helm template`, `skipIfMissing` creates it too.
+  # -- What to do if the CRD is not installed. See `serviceMonitor.renderMode`.
   renderMode: skipIfMissing
-  # -- Namespace of the PodMonitor. Empty: the namespace of the operator.
+  # -- Namespace of the PodMonitor. Defaults to the operator's namespace.
   namespace: ""
-  # -- Labels to add to the PodMonitor, for example those that your Prometheus selects.
+  # -- Labels to add to the PodMonitor, for example to match your Prometheus selector.
   additionalLabels: {}
   # -- Annotations to add to the PodMonitor.
   annotations: {}
-  # -- Label of the pods whose value becomes the label `job` of the metrics. Empty: `job` is
-  # `ipam-operator`, or `nameOverride` if `prometheusRule.selector` selects only that job.
+  # -- Pod label to use as the `job` label. See `serviceMonitor.jobLabel` for the default.
   jobLabel: ""
-  # -- Labels of the pods to copy to the metrics.
+  # -- Pod labels to copy to the metrics.
   podTargetLabels: []
-  # -- Interval between two scrapes.
+  # -- Scrape interval.
   interval: 30s
-  # -- Timeout of a scrape. A shorter interval takes its place.
+  # -- Scrape timeout, capped at the scrape interval.
   scrapeTimeout: 25s
-  # -- Keep the labels of the operator's metrics if they conflict with target labels. If false,
-  # Prometheus renames the label `node` to `exported_node`, which the dashboards do not use.
+  # -- Keep metric labels that conflict with target labels. See `serviceMonitor.honorLabels`.
   honorLabels: true
-  # -- Maximum number of samples per scrape; Prometheus rejects a scrape that exceeds it. 0: no
-  # limit. [docs/reference/metrics.md](../../docs/reference/metrics.md) shows the number of series by cluster size.
+  # -- Maximum number of samples per scrape. 0 means no limit.
   sampleLimit: 0
-  # -- Relabeling rules to apply to the targets before a scrape.
+  # -- Relabeling rules for targets.
   relabelings: []
-  # -- Relabeling rules to apply to the samples after a scrape.
+  # -- Relabeling rules for samples.
   metricRelabelings: []
-  # -- TLS settings for scrapes, for example `{serverName: …}`. Empty: if `metrics.tls.secretName`
-  # is set, Prometheus does not verify the certificate.
+  # -- TLS settings for scrapes. See `serviceMonitor.tlsConfig`.
   tlsConfig: {}
-  # -- Further settings of the scraped endpoint, in the format of a PodMonitor, for example
-  # `{proxyUrl: …}`. They take precedence over the values above.
+  # -- Additional endpoint settings. These override the other `podMonitor` values.
   endpoint: {}
 
 prometheusRule:
-  # -- Create a PrometheusRule with the alerts that [docs/runbooks.md](../../docs/runbooks.md)
-  # describes.
+  # -- Create a PrometheusRule with the [alerts](../../docs/runbooks.md).
   enabled: false
-  # -- What to do if the cluster does not serve the kind PrometheusRule: `skipIfMissing` omits it,
-  # `failIfMissing` fails, and `alwaysRender` creates it. Where the kinds of the cluster are unknown,
-  # as in a plain `helm template`, `skipIfMissing` creates it too.
+  # -- What to do if the CRD is not installed. See `serviceMonitor.renderMode`.
   renderMode: skipIfMissing
-  # -- Namespace of the PrometheusRule. Empty: the namespace of the operator.
+  # -- Namespace of the PrometheusRule. Defaults to the operator's namespace.
   namespace: ""
-  # -- Labels to add to the PrometheusRule, for example those that your Prometheus selects.
+  # -- Labels to add to the PrometheusRule, for example to match your Prometheus selector.
   additionalLabels: {}
-  # -- Label matchers that select the operator's metrics in the expressions of the alerts.
+  # -- Label matchers that select the operator's metrics in alert expressions.
   selector: job="ipam-operator"
-  # -- URL of the runbooks for the dashboards, and for the annotation `runbook_url` of the alerts,
-  # where the chart appends `#` and the name of the alert in lower case. Empty: the runbooks in the
-  # repository from which the chart was released. A chart from a clone knows no such URL: its alerts
-  # name the path `docs/runbooks.md`, and its dashboards have no link.
+  # -- Runbook URL for dashboards and alerts. Each alert appends its lowercase name as an anchor. A
+  # published chart defaults to the runbooks in its repository. With a chart from a Git clone,
+  # alerts show the path `docs/runbooks.md` by default, and dashboards have no link.
   runbookUrl: ""
-  # -- URL of Grafana for the annotation `dashboard_url` of the alerts. Empty: no such annotation.
+  # -- Grafana URL. If set, alerts get a `dashboard_url` annotation.
   grafanaUrl: ""
-  # -- Names of alerts to omit, for example `[IPAMPoolFull]`.
+  # -- Alerts to omit, for example `[IPAMPoolFull]`.
   disabled: []
-  # -- Severities that replace those of the chart, by name of the alert, for example `{IPAMPoolFull:
-  # page}`.
+  # -- Severity overrides by alert name, for example `{IPAMPoolFull: page}`.
   severities: {}
-  # -- Labels to add to all alerts, for example those by which Alertmanager selects a receiver.
+  # -- Labels to add to all alerts, for example for Alertmanager routing.
   alertLabels: {}
-  # -- How long the condition of an alert must hold before the alert fires, by name of the alert, for
-  # example `{IPAMPoolFull: 5m}`. Other alerts keep the duration that the runbooks state.
+  # -- Overrides for the `for` duration by alert name, for example `{IPAMPoolFull: 5m}`.
   durations: {}
   thresholds:
-    # -- Allocated share of a pool above which `IPAMPoolNearlyFull` fires.
+    # -- Pool utilization above which `IPAMPoolNearlyFull` fires.
     IPAMPoolNearlyFull: 0.9
-    # -- Share of a pool in cooldown above which `IPAMCoolingFillsPool` fires.
+    # -- `IPAMCoolingFillsPool` fires if more than this share of a nearly full pool is in cooldown.
     IPAMCoolingFillsPool: 0.2
-    # -- Leaked share of all allocated addresses above which `IPAMLeaksHigh` fires.
+    # -- `IPAMLeaksHigh` fires if more than this share of allocated addresses, and more than 100
+    # addresses, are leaked.
     IPAMLeaksHigh: 0.25
 
 grafanaDashboard:
-  # -- Create a ConfigMap for each of the four Grafana dashboards, to be loaded by the Grafana
-  # sidecar.
+  # -- Create a ConfigMap for each dashboard, to be loaded by the Grafana sidecar.
   enabled: false
-  # -- Namespace of the dashboard ConfigMaps. Empty: the namespace of the operator.
+  # -- Namespace of the dashboard ConfigMaps. Defaults to the operator's namespace.
   namespace: ""
-  # -- Name of the label by which the Grafana sidecar finds dashboards.
+  # -- Label that the Grafana sidecar uses to find dashboards.
   sidecarLabel: grafana_dashboard
-  # -- Value of the label by which the Grafana sidecar finds dashboards.
+  # -- Value of `grafanaDashboard.sidecarLabel`.
   sidecarLabelValue: "1"
-  # -- Annotations to add to the dashboard ConfigMaps, for example the Grafana folder for the
-  # sidecar.
+  # -- Annotations to add to the dashboard ConfigMaps, for example to select a Grafana folder.
   annotations: {}
   # -- Labels to add to the dashboard ConfigMaps.
   extraLabels: {}
 
 networkPolicy:
-  # -- Create a NetworkPolicy that permits only scrapes, access to the admin port, and connections
-  # to the API server and DNS.
+  # -- Create a NetworkPolicy that allows only scrapes, admin port access, and connections to the
+  # API server and DNS.
   enabled: false
-  # -- Peers that may connect to the metrics port, in the format of a NetworkPolicy. Empty: all.
+  # -- NetworkPolicy peers that can connect to the metrics port. If empty, all peers can connect.
   metricsFrom: []
-  # -- Peers that may connect to the admin port if `adminPage.expose` is true, in the format of a
-  # NetworkPolicy. Empty: none.
+  # -- NetworkPolicy peers that can connect to the exposed admin port. If empty, no peer can
+  # connect.
   adminFrom: []
   apiServer:
-    # -- Ports of the API server. Include the port of its endpoints, because network policies
-    # usually apply after the address of the Service has been translated.
+    # -- API server ports. Include the endpoint port, because network policies usually apply after
+    # Service address translation.
     ports: [443, 6443]
-    # -- CIDRs of the API server. Empty: connections to `networkPolicy.apiServer.ports` are
-    # permitted to any address. Do not select the API server by pod labels in
-    # `networkPolicy.extraEgress` instead: it usually runs in the host network, where pod
-    # selectors do not match.
+    # -- API server CIDRs. If empty, the API server ports are allowed to any address. Pod selectors
+    # in `networkPolicy.extraEgress` usually cannot match the API server, because it uses the host
+    # network.
     cidrs: []
-  # -- Permit DNS queries to any address.
+  # -- Allow DNS queries to any address.
   dns: true
-  # -- Additional egress rules of the NetworkPolicy.
+  # -- Additional egress rules for the NetworkPolicy.
   extraEgress: []
 
 tests:
-  # -- Create a pod for `helm test` that checks whether the operator is ready. Requires
+  # -- Create a `helm test` pod that checks whether the operator is ready. Requires
   # `metrics.service.enabled`.
   enabled: true
 
-# -- Additional command-line flags of the operator. A flag takes precedence over `config`, so later
-# changes of the same key in `config` have no effect.
+# -- Additional command-line flags for the operator. A flag overrides the corresponding key in
+# `config`, even if you change that key later.
 extraArgs: []
-# -- Additional environment variables of the operator container.
+# -- Additional environment variables for the operator container.
 extraEnv: []
-# -- Additional volumes of the pods.
+# -- Additional pod volumes.
 extraVolumes: []
-# -- Additional volume mounts of the operator container.
+# -- Additional volume mounts for the operator container.
 extraVolumeMounts: []
-# -- Additional containers of the pods.
+# -- Additional containers.
 extraContainers: []
-# -- Init containers of the pods.
+# -- Init containers.
 extraInitContainers: []
-# -- Additional Kubernetes objects to install with the chart. They may contain Helm templates,
-# unless `config.compatibility` is `251a9ad`.
+# -- Additional Kubernetes objects to install. Helm templates in these objects are expanded unless
+# `config.compatibility` is `251a9ad`.
 extraObjects: []

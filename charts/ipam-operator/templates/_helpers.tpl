@@ -184,7 +184,7 @@ requests to the cluster.
 {{- end -}}
 {{- if .Values.adminPage.expose -}}
 {{- if not (or (and .Values.networkPolicy.enabled (not .Values.hostNetwork)) .Values.adminPage.acknowledgeOpen) -}}
-{{- fail "adminPage.expose makes the names of pods visible to the whole cluster: set networkPolicy.enabled and networkPolicy.adminFrom, or adminPage.acknowledgeOpen; network policies do not protect pods with hostNetwork" -}}
+{{- fail "adminPage.expose makes pod names visible to the whole cluster. Restrict access with networkPolicy.enabled and networkPolicy.adminFrom, or accept the risk with adminPage.acknowledgeOpen. Note that network policies do not protect pods with hostNetwork" -}}
 {{- end -}}
 {{- $_ := set $server "adminListen" (printf "[::]:%d" (int .Values.adminPage.port)) -}}
 {{- $_ := set $server "allowRemoteAdmin" true -}}
@@ -199,7 +199,7 @@ requests to the cluster.
 {{- $served := $root.Capabilities.APIVersions.Has (printf "monitoring.coreos.com/v1/%s" (index . 2)) -}}
 {{- if $of.enabled -}}
 {{- if and (eq $of.renderMode "failIfMissing") (not $served) -}}
-{{- fail (printf "the cluster does not serve monitoring.coreos.com/v1 %s: install the Prometheus operator, or set renderMode to skipIfMissing" (index . 2)) -}}
+{{- fail (printf "the cluster does not serve monitoring.coreos.com/v1 %s. Install the Prometheus operator, or set renderMode to skipIfMissing" (index . 2)) -}}
 {{- end -}}
 {{- /* Without a cluster, as in a plain `helm template`, Helm knows no kind at all. */ -}}
 {{- $knowsKinds := $root.Capabilities.APIVersions.Has "apps/v1/Deployment" -}}
@@ -220,7 +220,7 @@ requests to the cluster.
 {{- $of := $root.Values.prometheusRule -}}
 {{- range $alert, $_ := $of.durations -}}
 {{- if not (include "ipam-operator.alerts" $root | splitList " " | has $alert) -}}
-{{- fail (printf "prometheusRule: there is no alert %s; files/rules.yaml of the chart lists them" $alert) -}}
+{{- fail (printf "prometheusRule refers to the unknown alert %s. For the alert names, see files/rules.yaml in the chart" $alert) -}}
 {{- end -}}
 {{- end -}}
 {{- $labels := include "ipam-operator.labels" $root | fromYaml -}}
@@ -228,7 +228,7 @@ requests to the cluster.
 {{- $monitor := get $root.Values $name -}}
 {{- $job := get (merge dict $own $labels) (default "" $monitor.jobLabel) -}}
 {{- if and $monitor.enabled $monitor.jobLabel (ne $job "ipam-operator") (eq $of.selector "job=\"ipam-operator\"") -}}
-{{- fail (printf "%s.jobLabel changes the label job, so the alerts would find no metrics: set prometheusRule.selector" $name) -}}
+{{- fail (printf "%s.jobLabel changes the job label, so the alerts would not match any metrics. To match the new label, set prometheusRule.selector" $name) -}}
 {{- end -}}
 {{- end -}}
 {{- end }}

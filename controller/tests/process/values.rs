@@ -256,7 +256,7 @@ fn invalid_values_are_rejected_with_a_message() {
         (
             "prometheusRule.enabled=true,prometheusRule.renderMode=alwaysRender,\
              prometheusRule.durations.IPAMPoolFul=1m",
-            "there is no alert IPAMPoolFul",
+            "the unknown alert IPAMPoolFul.",
         ),
         (
             "prometheusRule.enabled=true,prometheusRule.renderMode=alwaysRender,\
@@ -305,15 +305,15 @@ fn doubtful_values_are_accepted_with_a_warning() {
     for (values, message) in [
         ("config.server.listen=127.0.0.1:9094", "a loopback address"),
         ("config.server.listen=[::1]:9094", "a loopback address"),
-        ("image.tag=0.1.0-6dc34e5a", "another version of the program"),
+        ("image.tag=0.1.0-6dc34e5a", "a different version"),
         ("config.leaderElection.enabled=false", "Set replicaCount=1"),
         (
             "PR,prometheusRule.disabled={IPAMPoolFull,IPAMPoolFul}",
-            "there is no alert IPAMPoolFul;",
+            "the unknown alert IPAMPoolFul.",
         ),
         (
             "PR,prometheusRule.severities.IPAMPoolFul=page",
-            "there is no alert IPAMPoolFul;",
+            "the unknown alert IPAMPoolFul.",
         ),
         (
             "config.optOut.namespaces={db,Shop}",

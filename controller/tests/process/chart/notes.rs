@@ -39,10 +39,10 @@ fn notes_promise_releases_only_if_the_operator_makes_them() {
 
 #[test]
 #[ignore = "needs tests/tools"]
-fn chart_and_readme_switch_to_enforce_mode_with_the_same_values() {
+fn chart_and_manual_switch_to_enforce_mode_with_the_same_values() {
     let read = |path| std::fs::read_to_string(repo(path)).expect("found");
-    let readme = read("README.md");
-    let expected = values_beside_enforce(&readme);
+    let guide = read("docs/migration.md");
+    let expected = values_beside_enforce(&guide);
     assert_eq!(values_beside_enforce(&notes("config.mode=audit")), expected);
     assert_eq!(
         values_beside_enforce(&read("charts/ipam-operator/README.md")),
