@@ -77,8 +77,11 @@ impl fmt::Display for Defect {
             Self::UnknownName => f.write_str("does not exist"),
             Self::UnknownCidr => f.write_str("is not the CIDR of any pool"),
             Self::WrongFamily(family) => write!(f, "is not an IPv{} pool", family.number()),
+            Self::NotEnabled(state) if *state == PoolState::Deleting.as_str() => {
+                f.write_str("is being deleted")
+            }
             Self::NotEnabled(state) => write!(f, "is {state}"),
-            Self::NotForWorkloads => f.write_str("does not allow the required use Workload"),
+            Self::NotForWorkloads => f.write_str("does not list Workload in its allowedUses"),
             Self::BlocksTooSmallForWindows => {
                 f.write_str("has blocks that are too small for a Windows node")
             }

@@ -233,7 +233,7 @@ impl Placement {
             return Placed::default();
         }
         if let Some(Unusable { entry, why }) = need.mistake() {
-            let why = format!("an annotation names pool {entry}, which {why}");
+            let why = format!("an annotation specifies pool {entry}, which {why}");
             let shortfall = Shortfall::new(host, Use::Workload, need.family, n, why);
             self.shortfalls.push(shortfall);
             return Placed::default();
@@ -270,7 +270,10 @@ impl Placement {
     /// Records that a node loses a tunnel that pods need, because no enabled pool has it.
     pub fn lose_tunnel(&mut self, host: &Host, tunnel: usize, family: Family) {
         let kind = TUNNEL_TYPES.get(tunnel).copied().unwrap_or_default();
-        let why = format!("no other pool has the encapsulation and the use Tunnel for its {kind}");
+        let why = format!(
+            "no other pool has the right encapsulation for {kind} and lists Tunnel in its \
+             allowedUses"
+        );
         let shortfall = Shortfall::new(host, Use::Tunnel, family, 1, why);
         self.shortfalls.push(shortfall);
     }

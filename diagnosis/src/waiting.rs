@@ -475,7 +475,7 @@ fn try_all(
         if let Some(lacking) = needs.iter().position(competes) {
             let name = facts.cache.pod_text(pod.id);
             let key = shortages.add_pod(pod.node, &needs, lacking, name, pod.is_stuck());
-            let reason = "IPAM has free addresses for the pod, but not for all pods that wait";
+            let reason = "IPAM has free addresses for the pod, but not enough for all waiting pods";
             explained[at] = Explanation::Shared {
                 key: GroupKey::Room(key),
                 reason: reason.into(),

@@ -27,14 +27,13 @@ pub(super) fn of_shortage(
     match (&key.lack, shortage) {
         (Lack::Unusable(unusable), _) => {
             let subject = match need.naming.as_ref().map(|naming| &naming.by) {
-                Some(NamedBy::CniConfig) => "the CNI configuration in calico-config names",
+                Some(NamedBy::CniConfig) => "the CNI configuration in calico-config specifies",
                 _ => "the pod requests",
             };
             format!("{subject} pool {}, which {}", unusable.entry, unusable.why)
         }
-        (Lack::SingleBlock, _) => "the block of the node is full: a Windows node gets only one \
-                                   block, because its CNI configuration sets \
-                                   windows_use_single_network"
+        (Lack::SingleBlock, _) => "the node's block is full. A Windows node gets only one block \
+                                   because its CNI configuration sets windows_use_single_network"
             .into(),
         (_, Some(why @ Shortage::StrictAffinity)) => {
             format!(
@@ -67,7 +66,7 @@ fn empty_blocks(facts: &Facts<'_>, before: &mut Capacity, host: &Host, need: &Ne
         return String::new();
     }
     format!(
-        "; taking over an empty block ({}) {needs}",
+        ". Taking over an empty block ({}) {needs}",
         empty.join(", ")
     )
 }
@@ -105,7 +104,7 @@ fn unused_pools(
     let mut unused = Vec::new();
     let qualified = qualify_borrowed(facts.pools, enabled, &request, |pool, why| {
         if unused.len() < NAMED {
-            unused.push(format!("; pool {pool} was not used: {why}"));
+            unused.push(format!(". Pool {pool} was not used because {why}"));
         }
     });
     qualified.map(|_| unused.concat()).unwrap_or_default()

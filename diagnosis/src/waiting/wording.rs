@@ -21,7 +21,7 @@ const UNSEEN: &str =
 pub(super) struct Wording {
     /// The cause in words that fit all pods of its group.
     pub summary: String,
-    /// The cause in words about one pod. Scripts may compare it, as the JSON field `reason`.
+    /// The cause in words about one pod. JSON shows it as the field `reason`.
     pub reason: String,
     pub evidence: Vec<String>,
 }
@@ -46,18 +46,13 @@ impl Wording {
         self
     }
 
-    /// Adds the refusal, if any, that the pod meets under a condition. The group gets the sentence
-    /// `summary` instead.
-    fn with_refusal(
-        self,
-        summary: &str,
-        condition: &str,
-        refusal: Option<&PerPod<NoAddress>>,
-    ) -> Self {
+    /// Adds the sentence `consequence` if there is a refusal. Only the pod's reason gives the
+    /// details of the refusal, because they may differ within a group.
+    fn with_refusal(self, consequence: &str, refusal: Option<&PerPod<NoAddress>>) -> Self {
         match refusal {
             Some(PerPod(refusal)) => Self {
-                summary: format!("{}. {summary}", self.summary),
-                reason: format!("{}; {condition}: {refusal}", self.reason),
+                summary: format!("{}. {consequence}", self.summary),
+                reason: format!("{}. {consequence} ({refusal})", self.reason),
                 ..self
             },
             None => self,
@@ -74,7 +69,7 @@ impl Cause {
                 namespace, error, ..
             } => Wording::new(format!("in namespace {namespace}, {error}"), error),
             Self::RejectedAnnotation { source, key } => Wording::alike(format!(
-                "{source}, so Calico's plugin rejects the annotation {key}"
+                "{source}, so the Calico CNI plugin rejects the annotation {key}"
             )),
             Self::NodeMissing(_) => Wording::alike(format!("node {node} does not exist")),
             Self::NodeNotReady => Wording::new(
@@ -90,8 +85,6 @@ impl Cause {
             Self::OtherIpam { source, refusal } => Wording::alike(source.to_string()).with_refusal(
                 "This is inferred from the running pods. If the node does use Calico IPAM, the pod \
                  cannot get an address",
-                "that is inferred from the running pods, and if the node uses Calico's IPAM, the \
-                 pod gets no address",
                 refusal.as_ref(),
             ),
             Self::HoldsAddress {
@@ -100,17 +93,18 @@ impl Cause {
             } => Wording::new(
                 "IPAM has already assigned an address, so a later stage of pod startup is failing \
                  or stuck",
-                format!("IPAM has given the pod {ip}, so a later step of its start fails or hangs"),
+                format!(
+                    "IPAM has already assigned {ip} to the pod, so a later stage of pod startup is \
+                     failing or stuck"
+                ),
             )
             .with_refusal(
                 "If the sandbox has to be recreated, the pod will not get an address",
-                "if its sandbox must be created again, the pod gets no address",
                 refusal.as_ref(),
             ),
-            Self::HasAddressOfMachine => Wording::new(
+            Self::HasAddressOfMachine => Wording::alike(
                 "the pod reuses the address of its virtual machine, so it is waiting for something \
                  else",
-                "the pod gets the address of its virtual machine, so it waits for something else",
             ),
             Self::MachineWithoutPool {
                 ip: PerPod(ip),
@@ -120,37 +114,26 @@ impl Cause {
                 "the pod requests address {ip}, which {}",
                 obstacle.clause(facts)
             )),
-            Self::OldSandbox(ip) => Wording::new(
-                format!(
-                    "the pod's fixed address {ip} is still allocated to an earlier sandbox, so \
-                     every new sandbox fails"
-                ),
-                format!(
-                    "an earlier sandbox of the pod still holds its fixed address {ip}, so each new \
-                     one is refused"
-                ),
-            ),
+            Self::OldSandbox(ip) => Wording::alike(format!(
+                "the pod's fixed address {ip} is still allocated to an earlier sandbox, so every \
+                 new sandbox fails"
+            )),
             Self::SandboxesLeft {
                 attempts: PerPod(attempts),
                 refusal: PerPod(refusal),
             } => sandboxes_left(*attempts, refusal.as_ref()),
-            Self::ReadsLockedGroup => Wording::new(
+            Self::ReadsLockedGroup => Wording::alike(
                 "the CNI plugin reported a locked datastore. Unless the datastore was just \
                  unlocked, the node is still using the locked crd.projectcalico.org/v1 API",
-                "the plugin has met a lock, so unless one was just lifted, the node still reads \
-                 the locked crd.projectcalico.org/v1",
             ),
             Self::OtherNetwork { network, pools } => other_network(network, pools.as_deref()),
-            Self::EarlierIpamError => Wording::new(
+            Self::EarlierIpamError => Wording::alike(
                 "the last attempt failed with an IPAM error, but IPAM has free addresses now",
-                format!("{FREE} now, but the last attempt failed in IPAM"),
             )
             .with_unseen_configuration(),
-            Self::UnknownError => Wording::new(
+            Self::UnknownError => Wording::alike(
                 "the pod sandbox fails with an unrecognized error. IPAM has free addresses, but \
                  may still be the cause",
-                "the sandbox fails with an unknown error, so IPAM may be the cause despite its \
-                 free addresses",
             )
             .with_unseen_configuration(),
             Self::NoFailureReported => Wording::new(
@@ -160,7 +143,6 @@ impl Cause {
             .with_unseen_configuration(),
             Self::Stalled { stall, refusal } => stalled(*stall).with_refusal(
                 "A new sandbox would not get an address either",
-                "a new sandbox would also get no address",
                 refusal.as_ref(),
             ),
             Self::EventsUnread => Wording::new(
@@ -168,13 +150,6 @@ impl Cause {
                 format!("{FREE}. No Events are available, so the cause is unknown"),
             )
             .with_unseen_configuration(),
-            Self::Uncertain(uncertainty @ Uncertainty::MissingKind(kind)) => Wording::new(
-                format!(
-                    "{kind} objects are missing from the dump, so it is unknown whether IPAM has a \
-                     free address"
-                ),
-                uncertainty.to_string(),
-            ),
             Self::Uncertain(uncertainty) => Wording::alike(uncertainty.to_string()),
         }
     }
@@ -193,20 +168,22 @@ fn stalled(stall: Stall) -> Wording {
 
 fn machine_without_pool(ip: IpAddr, disabled_pool: Option<&str>) -> Wording {
     let place = match disabled_pool {
-        Some(pool) => format!("the disabled pool {pool}"),
-        None => "no enabled pool".into(),
+        Some(pool) => format!("in the disabled pool {pool}"),
+        None => "not in any enabled pool".into(),
     };
     Wording::new(
-        format!("a virtual machine has a persistent address that is in {place}"),
-        format!("its virtual machine keeps address {ip}, which is in {place}"),
+        format!("a virtual machine has a persistent address that is {place}"),
+        format!("the pod's virtual machine has the persistent address {ip}, which is {place}"),
     )
 }
 
 fn sandboxes_left(attempts: usize, refusal: Option<&NoAddress>) -> Wording {
-    let fails =
-        format!("its sandbox fails repeatedly, and {attempts} attempts still hold their addresses");
+    let fails = format!(
+        "sandbox creation fails repeatedly, and {attempts} of the pod's sandboxes still have \
+         addresses allocated"
+    );
     let reason = match refusal {
-        Some(refusal) => format!("{fails}; the next attempt gets no address: {refusal}"),
+        Some(refusal) => format!("{fails}. The next attempt will not get an address ({refusal})"),
         None => fails,
     };
     Wording::new(
@@ -219,10 +196,9 @@ fn other_network(network: &str, pools: Option<&[String]>) -> Wording {
     let source = pools.map_or_else(String::new, |pools| {
         format!(" from pool {}", pools.join(", "))
     });
-    Wording::new(
-        format!("the IPAM plugin of network {network} did not assign an address{source}"),
-        format!("the IPAM of network {network} has given no address{source}"),
-    )
+    Wording::alike(format!(
+        "the IPAM plugin of network {network} did not assign an address{source}"
+    ))
 }
 
 impl FixedObstacle {
@@ -232,24 +208,24 @@ impl FixedObstacle {
         let name =
             |owner: &Option<String>| owner.clone().unwrap_or_else(|| "an unknown owner".into());
         match self {
-            Self::Taken => "is in its cooldown, or goes to another waiting pod".into(),
-            Self::OutsidePools => "lies in no enabled pool".into(),
+            Self::Taken => "is in its cooldown or will be assigned to another waiting pod".into(),
+            Self::OutsidePools => "is not in any enabled pool".into(),
             Self::ForeignBlock { block, node } => format!(
-                "lies in block {}, and strict affinity keeps it from node {}",
+                "is in block {}. Strict affinity prevents node {} from using that block",
                 block_with_owner(cache, *block),
                 cache.node_text(*node)
             ),
-            Self::Refused(error) => format!("is refused: {error}"),
+            Self::Refused(error) => format!("cannot be assigned ({error})"),
             Self::Leaked { owner, .. } => {
-                format!("is leaked, and still allocated to {}", name(owner))
+                format!("is leaked and still allocated to {}", name(owner))
             }
             Self::OnUnreadyNode { owner, node, .. } => format!(
-                "{} may still use, because node {} is not ready",
+                "may still be in use by {}, because node {} is not ready",
                 name(owner),
                 cache.node_text(*node)
             ),
             Self::NotForWorkloads { pool } => {
-                format!("is in pool {pool}, and that pool does not allow the use Workload")
+                format!("is in pool {pool}. That pool does not list Workload in its allowedUses")
             }
             Self::InUse { owner } | Self::Allocated { owner } => {
                 format!("is allocated to {}", name(owner))
@@ -268,7 +244,7 @@ impl fmt::Display for Source {
         let name = self.name;
         write!(
             f,
-            "the pod {gets} its address from {name}, not from Calico's IPAM"
+            "the pod {gets} its address from {name}, not from Calico IPAM"
         )
     }
 }
@@ -293,18 +269,19 @@ impl fmt::Display for Uncertainty {
             ),
             Self::MissingKind(kind) => write!(
                 f,
-                "it is unknown whether IPAM has an address: the dump lacks objects of kind {kind}"
+                "{kind} objects are missing from the dump, so it is unknown whether IPAM has a \
+                 free address"
             ),
             Self::Namespace => write!(
                 f,
-                "{FREE}, unless a label or an annotation of its namespace, which is unknown, \
-                 restricts it to other pools"
+                "{FREE}, but the pod's Namespace object was not read. Its labels or annotations \
+                 may restrict the pod to other pools"
             ),
             Self::Config => write!(f, "{depends} the IPAM configuration, which is unknown"),
-            Self::Version => write!(f, "{depends} the version of Calico, which is unknown"),
+            Self::Version => write!(f, "{depends} the Calico version, which is unknown"),
             Self::VersionAndConfig => write!(
                 f,
-                "{depends} the version of Calico and the IPAM configuration, which are unknown"
+                "{depends} the Calico version and the IPAM configuration, which are unknown"
             ),
         }
     }
