@@ -36,44 +36,49 @@ pub(super) fn reason(answer: Option<Answer>, read: Circumstances) -> Option<Stri
         Some(Answer::Unknown(doubt)) => doubt,
         _ => return None,
     };
-    let date_it = "Say when the dump was taken with --dumped-at.";
+    let date_it = "Use --dumped-at to specify when the dump was taken.";
     Some(match doubt {
         Doubt::Gap(gap) => {
             let remedy = match gap.cause {
                 Cause::EndOfLogs if read.is_undated_dump && gap.from.is_some() => {
-                    &format!("{date_it} The logs must end a minute after that.")
+                    &format!("{date_it} The logs must extend at least a minute past that time.")
                 }
                 Cause::EndOfLogs if read.is_live && gap.from.is_some() => {
-                    "Check that the operator runs and that its logs can be read."
+                    "Check that the operator is running and that its logs can be read."
                 }
                 Cause::EndOfLogs | Cause::LinesMissing => {
-                    "Give all lines that contain \"tenancy=\" from then on with --logs."
+                    "Use --logs to add the missing logs, including every line that contains \
+                     \"tenancy=\"."
                 }
                 Cause::NotObserved => {
-                    "If another pod of the operator ran then, add its log with --logs."
+                    "If another operator pod was running at that time, use --logs to add its log."
                 }
                 Cause::Interrupted | Cause::Dropped | Cause::Undecodable => {
-                    "If the log of another replica is missing, add it with --logs."
+                    "If another replica's log is not included yet, use --logs to add it."
                 }
             };
             format!(
-                "A tenancy may have ended without a line {}. {remedy}",
+                "The history may be missing an allocation that ended {}. {remedy}",
                 gap_text(&gap)
             )
         }
         Doubt::NoPresent if read.has_state => {
-            "A tenancy that has not ended may be missing, because \
-            blocks are missing or cannot be decoded: see `ipamctl check`."
+            "The history may be missing a current allocation, because some blocks are missing or \
+             cannot be decoded. Run `ipamctl check` for details."
                 .into()
         }
-        Doubt::NoPresent => "A tenancy that has not ended has no line yet. Add the present state: \
-            the cluster, or a dump with --from."
-            .into(),
+        Doubt::NoPresent => {
+            "The operator logs an allocation only when it ends, so the history may be missing a \
+             current allocation. Run this command with access to the cluster, or use --from to add \
+             a dump."
+                .into()
+        }
         Doubt::PresentTooOld(_) if read.is_undated_dump => {
-            format!("The dump may be older than that time. {date_it}")
+            format!("The dump may have been taken before the requested time. {date_it}")
         }
         Doubt::PresentTooOld(time) => format!(
-            "The allocations are those of {}, and lack what began later. Use newer ones.",
+            "The allocations were read at {}, so later allocations may be missing. Use more recent \
+             data.",
             shown(time)
         ),
     })
@@ -81,13 +86,13 @@ pub(super) fn reason(answer: Option<Answer>, read: Circumstances) -> Option<Stri
 
 fn no_lines(read: Circumstances) -> String {
     let give = if read.is_live {
-        "If it is set, give exported logs with --logs."
+        "If the setting is already enabled, use --logs to add exported operator logs."
     } else {
-        "If it is set, give the logs of this cluster's operator with --logs."
+        "If the setting is already enabled, use --logs to add this cluster's operator logs."
     };
     format!(
-        "No line of a tenancy was found. The operator writes them from the time at which \
-         log.tenancies is true (in the chart: config.log.tenancies). {give}"
+        "No allocation history was found. The operator records the history only while \
+         log.tenancies is true (Helm value config.log.tenancies). {give}"
     )
 }
 
@@ -96,19 +101,17 @@ fn gap_text(gap: &Gap) -> String {
         (Some(from), Some(until)) => format!("between {from} and {until}"),
         (Some(from), None) => format!("after {from}"),
         (None, Some(until)) => format!("before {until}"),
-        (None, None) => {
-            return "at any time: the logs have no two markers with all lines between them".into();
-        }
+        (None, None) => return "at any time (no part of the logs is known to be complete)".into(),
     };
     let why = match gap.cause {
-        Cause::NotObserved => "the logs show no operator that observed",
+        Cause::NotObserved => "the logs do not show that an operator was watching",
         Cause::Interrupted => "the operator's watch had failed",
-        Cause::Dropped => "the operator dropped lines",
-        Cause::LinesMissing => "lines are missing, as after a rotation or a filter",
+        Cause::Dropped => "the operator dropped log lines",
+        Cause::LinesMissing => "log lines are missing, possibly due to log rotation or filtering",
         Cause::Undecodable => "a block could not be decoded",
-        Cause::EndOfLogs => "the logs cover nothing later",
+        Cause::EndOfLogs => "the logs do not cover any later time",
     };
-    format!("{when}: {why}")
+    format!("{when} ({why})")
 }
 
 fn owner(tenancy: &Tenancy) -> String {
