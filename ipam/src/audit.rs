@@ -153,8 +153,8 @@ fn check_cluster(
 
 /// Returns a finding if it is uncertain who assigns the addresses of pods.
 fn unknown_assigner(scope: &IpamScope) -> Option<AnyFinding> {
-    let message = "it is not checked whether pods have allocations; if Calico's IPAM serves them, \
-                   it may give their addresses to new ones";
+    let message = "pods are not checked for missing allocations. If the cluster uses Calico IPAM, \
+                   a new pod may get the address of a running pod";
     scope.assigner().is_none().then(|| {
         let object = ObjectName::new(ClusterKind::NAME, "default");
         AnyFinding::new(AnyFindingKind::AssignerUnknown, object, message.into())

@@ -28,8 +28,9 @@
 //! its addresses per block. Blocks are the source of truth; handles and affinities are indexes of
 //! them.
 //!
-//! A released address is not free at once. It first passes a *cooldown*, and then joins the end of
-//! the block's queue of free addresses.
+//! A released address is added to the end of its block's queue of free addresses. If the IPAM
+//! configuration sets a *cooldown*, the address is added only after the cooldown has expired. The
+//! default cooldown is 0, and Calico up to v3.32.1 does not support cooldowns.
 //!
 //! # Concurrency
 //!

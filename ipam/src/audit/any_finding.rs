@@ -13,25 +13,26 @@ use crate::pools::Family;
 pub enum AnyFindingKind {
     /// A kind that a [`Finding`] can have, too.
     Basic(FindingKind),
-    /// A pod or a tunnel uses the cluster IP or the load-balancer address of a Service.
+    /// A pod or tunnel uses a Service's cluster IP or load-balancer address.
     ServiceAddressUsed,
-    /// An enabled pool contains cluster IPs or load-balancer addresses of Services that are not reserved.
+    /// An enabled pool contains unreserved cluster IPs or load-balancer addresses.
     PoolContainsServices,
-    /// Pods use an IP family that has no pool at all.
+    /// Pods use an IP family for which no pool exists.
     NoPool,
-    /// The next pod of a namespace gets no address from the pools that the namespace names.
+    /// New pods in a namespace cannot get an address from the pools that the namespace specifies.
     NamespaceWithoutRoom,
-    /// A node that is ready has no address for a tunnel, although one is free.
+    /// A ready node is missing a tunnel address, although a free address is available.
     TunnelMissing,
-    /// Another network plugin serves the pods of a node, although Calico is meant to.
+    /// The pods on a node get their addresses from another network plugin, although the cluster is
+    /// set up to use Calico.
     OtherPlugin,
-    /// A node that is not ready keeps addresses or blocks.
+    /// A node that is not ready still has addresses or blocks.
     NodeNotReady,
-    /// A node borrows addresses, because no block is left for it.
+    /// A node borrows addresses because it cannot claim another block.
     NodeBorrows,
-    /// An enabled pool shares addresses with a block whose size is not that of its own blocks.
+    /// An enabled pool overlaps a block whose size differs from the pool's block size.
     BlockSizeMismatch,
-    /// It is uncertain whether another IPAM or Calico's serves the pods.
+    /// It is unclear whether Calico IPAM or another IPAM plugin assigns pod addresses.
     AssignerUnknown,
     /// Two enabled pools overlap and have different block sizes, so both can assign the same address.
     PoolsOverlap,

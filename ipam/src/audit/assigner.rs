@@ -165,14 +165,14 @@ impl Doubt {
     /// Returns the reason as a clause.
     pub fn reason(self) -> &'static str {
         match self {
-            Self::LostBlocks => "it looks the same if Calico's IPAM has lost its blocks",
-            Self::Configured => "the ConfigMap calico-config names Calico's IPAM",
-            Self::UnreadConfig => "the ConfigMap calico-config could not be read",
+            Self::LostBlocks => "it is also possible that Calico IPAM has lost its blocks",
+            Self::Configured => "the calico-config ConfigMap specifies Calico IPAM",
+            Self::UnreadConfig => "the calico-config ConfigMap could not be read to confirm this",
             Self::OtherDatastore => {
-                "calico-node runs, and Kubernetes has none of its objects, so Calico probably keeps \
-                 its data in etcd, which only calicoctl can read"
+                "calico-node is running and Kubernetes contains no Calico objects. Calico probably \
+                 stores its data directly in etcd, where only calicoctl can read it"
             }
-            Self::Contradicted => "running pods have allocations of Calico's IPAM",
+            Self::Contradicted => "some running pods have addresses from Calico IPAM",
         }
     }
 }

@@ -56,73 +56,76 @@ macro_rules! kinds {
 }
 // The comment of each kind is also its meaning in `docs/reference/findings.md`.
 kinds! {
-    /// A handle counts more or fewer addresses in a block than the block has allocated to the
-    /// handle.
+    /// A handle's address count for a block does not match the block's allocations.
     HandleCount = "handle-count", Warning;
-    /// A handle has no address in any block.
+    /// A handle exists, but no addresses are allocated to it.
     HandleOrphan = "handle-orphan", Warning;
-    /// A block has addresses of a handle that does not exist.
+    /// Addresses are allocated to a handle that does not exist.
     HandleMissing = "handle-missing", Error;
-    /// The deletion of an object was started but not finished.
+    /// An object is marked as deleted, but was never removed.
     HalfDeleted = "half-deleted", Warning;
-    /// An affinity is pending, and its block does not exist.
+    /// A pending affinity refers to a block that does not exist.
     AffinityPendingWithoutBlock = "affinity-pending-without-block", Warning;
-    /// The block of an affinity does not exist.
+    /// An affinity refers to a block that does not exist.
     AffinityWithoutBlock = "affinity-without-block", Warning;
-    /// The block of an affinity has another owner, or none.
+    /// An affinity refers to a block that has a different owner or no owner.
     AffinityStale = "affinity-stale", Warning;
-    /// An affinity is not confirmed although its block has addresses, so nodes may not route to
-    /// them.
+    /// A block contains allocated addresses, but its affinity is not confirmed, so the addresses
+    /// may be unreachable.
     AffinityState = "affinity-state", Warning;
-    /// The owner of a block has no affinity for it.
+    /// A block has an owner, but the matching affinity is missing.
     BlockWithoutAffinity = "block-without-affinity", Warning;
     /// An empty block has no owner.
     BlockUnownedEmpty = "block-unowned-empty", Info;
-    /// Two blocks share addresses.
+    /// The address ranges of two blocks overlap.
     BlocksOverlap = "blocks-overlap", Error;
-    /// A block has invalid content, but is still usable.
+    /// A block contains invalid data, but is still usable.
     BlockInvalid = "block-invalid", Warning;
-    /// An object cannot be decoded. Nothing that the object may refer to is changed.
+    /// An object cannot be decoded, so everything that it may refer to is left unchanged.
     BadObject = "bad-object", Error;
-    /// A reserved address is allocated, which is normal if the reservation was created later.
+    /// A reserved address is allocated. This is normal if the address was allocated before the
+    /// reservation was created.
     ReservedAllocated = "reserved-allocated", Info;
-    /// A pod or node reports an address of an enabled pool that is not allocated.
+    /// A pod or node uses an address in an enabled pool, but the address is not allocated.
     UsedUnallocated = "used-unallocated", Error;
     /// A pod or node reports an address that is allocated to another owner.
     UsedByOther = "used-by-other", Error;
     /// Two pods, or a pod and a node, report the same address.
     UsedTwice = "used-twice", Error;
-    /// A tunnel address is allocated to a node that reports another address for this tunnel.
+    /// A tunnel address is allocated to a node, but the node reports a different address for that
+    /// tunnel.
     TunnelUnreported = "tunnel-unreported", Warning;
     /// Two nodes report the same tunnel address.
     TunnelDuplicate = "tunnel-duplicate", Warning;
-    /// A pod reports an address that lies in no enabled pool.
+    /// A pod reports an address that is outside all enabled pools.
     OutsidePools = "outside-pools", Warning;
-    /// A block has affinities of two or more owners.
+    /// Two or more owners have an affinity for the same block.
     DuplicateAffinity = "duplicate-affinity", Warning;
-    /// A pod that has not started holds the addresses of three or more sandboxes.
+    /// A pod has not started, but addresses are allocated to three or more of its sandboxes.
     SandboxesLeft = "sandboxes-left", Warning;
-    /// Allocations name a node that does not exist, although their pods run on an existing node.
+    /// Allocations refer to a node name that does not exist, although their pods run on an existing
+    /// node.
     NodeNameUnknown = "node-name-unknown", Warning;
-    /// Calico's IPAM does not assign the addresses of the cluster's pods, or of those on some nodes.
+    /// Calico IPAM does not assign pod addresses in this cluster, or on some of its nodes.
     OtherIpam = "other-ipam", Info;
-    /// A pod that bypasses IPAM uses an address of an enabled pool that is not reserved.
+    /// A pod that bypasses Calico IPAM uses an address in an enabled pool, and the address is not
+    /// reserved.
     UsedUnreserved = "used-unreserved", Error;
-    /// A pod or a tunnel uses the address of a node.
+    /// A pod or tunnel uses a node's IP address.
     NodeAddressUsed = "node-address-used", Error;
-    /// An enabled pool contains addresses of nodes that are not reserved, or a block contains the address of a node.
+    /// An enabled pool contains unreserved node addresses, or a block contains a node's address.
     PoolContainsNodes = "pool-contains-nodes", Warning;
     /// A pool cannot assign addresses, for example because it is smaller than a block.
     PoolUnusable = "pool-unusable", Warning;
-    /// The next pod on a node gets no address.
+    /// A node has no address left for a new pod.
     NodeWithoutRoom = "node-without-room", Warning;
-    /// A Windows node gets no address, because strict affinity is disabled.
+    /// A Windows node cannot get addresses because strict affinity is disabled.
     StrictAffinityRequired = "strict-affinity-required", Warning;
-    /// A node needs a tunnel address, and cannot get one.
+    /// A node needs a tunnel address, but cannot get one.
     TunnelWithoutRoom = "tunnel-without-room", Warning;
-    /// A node has the address of a kind of tunnel that it no longer uses.
+    /// A node still has an address for a tunnel type that it does not use.
     TunnelUnused = "tunnel-unused", Warning;
-    /// An address is allocated to a Service that does not exist or no longer uses it.
+    /// An address is allocated to a Service that does not exist or does not use the address.
     ServiceGone = "service-gone", Warning;
 }
 

@@ -175,7 +175,7 @@ impl HandleTable {
                 .map(|u| self.blocks[u.block as usize])
                 .collect();
             let message = format!(
-                "does not exist, although {} has addresses of this handle",
+                "does not exist, although addresses in {} are allocated to it",
                 join_blocks(&blocks)
             );
             let finding = Finding::new(
@@ -220,7 +220,7 @@ impl HandleTable {
         let subject = || SubjectRow::Handle(id.clone(), cidrs.iter().copied().collect());
         if !held && !unclear.all_blocks && named.iter().all(|c| is_known(*c)) {
             let message = format!(
-                "refers to {}, but no block has an address of this handle",
+                "refers to {}, but no address is allocated to this handle",
                 join_blocks(&named)
             );
             findings.insert(

@@ -51,7 +51,7 @@ pub(super) fn unready_nodes(cluster: &Inventory, now: Time) -> Vec<AnyFinding> {
         let blocks = cluster.owned_blocks(node).count();
         if addresses + blocks > 0 {
             let message = format!(
-                "is not ready, and keeps {} and {}",
+                "is not ready, and still has {} and {}",
                 quantity(addresses, "address", "addresses"),
                 quantity(blocks, "block", "blocks")
             );
@@ -112,8 +112,8 @@ fn other_plugin(cluster: &Inventory, node: NodeId, pods: &[(PodId, &PodFacts)]) 
     let addresses = pods.iter().flat_map(|(_, facts)| primary(facts));
     let example = addresses.min().map(ToString::to_string).unwrap_or_default();
     let message = format!(
-        "another CNI plugin seems to serve it: {} an address of no pool and no block, such as \
-         {example}, and no later pod has one from Calico",
+        "appears to use another CNI plugin. {} an address outside all pools and blocks, such as \
+         {example}, and no newer pod has an address from Calico",
         quantity(pods.len(), "pod has", "pods have")
     );
     let name = cluster.node_text(node);

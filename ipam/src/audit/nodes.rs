@@ -264,7 +264,7 @@ impl NodeCheck<'_> {
             .first()
         {
             Some(block) => {
-                format!("{why}; block {block} is empty, but this version of Calico takes over none")
+                format!("{why}, and this Calico version cannot reclaim the empty block {block}")
             }
             None => why.to_string(),
         }
@@ -282,7 +282,8 @@ impl NodeCheck<'_> {
             }
             None => {}
             Some(Shortage::Refused(Error::StrictAffinityRequired)) => {
-                let message = "runs Windows, and gets no address while strictAffinity is false";
+                let message =
+                    "runs Windows, and cannot get addresses because strictAffinity is false";
                 self.add(
                     Basic(FindingKind::StrictAffinityRequired),
                     node,
@@ -297,7 +298,10 @@ impl NodeCheck<'_> {
             Some(Shortage::Refused(Error::Pool(_))) if self.has_pods_in_pools(node, family) => {}
             Some(why) => {
                 let why = self.describe_shortage(node, &request, family, &why);
-                let message = format!("the next pod gets no IPv{} address: {why}", family.number());
+                let message = format!(
+                    "cannot assign an IPv{} address to a new pod ({why})",
+                    family.number()
+                );
                 self.add(Basic(FindingKind::NodeWithoutRoom), node, family, message);
             }
         }
@@ -313,7 +317,7 @@ impl NodeCheck<'_> {
         });
         if let count @ 1.. = borrowed.count() {
             let message = format!(
-                "no IPv{} block is left for it to claim, so its pods use {}",
+                "cannot claim another IPv{} block, so its pods use {}",
                 family.number(),
                 quantity(count, "borrowed address", "borrowed addresses")
             );
@@ -376,7 +380,7 @@ impl NodeCheck<'_> {
                 Some(_) if !allocated.is_empty() => self.check_missing_tunnel(node, tunnel),
                 Some(why) => {
                     let why = self.describe_shortage(node, &request, family, &why);
-                    let message = format!("needs an address as {kind}, and gets none: {why}");
+                    let message = format!("cannot get its {kind} ({why})");
                     self.add(Basic(FindingKind::TunnelWithoutRoom), node, family, message);
                 }
             }
@@ -395,11 +399,11 @@ impl NodeCheck<'_> {
         let twins = twins.flatten().map(|id| self.cluster.node_text(*id).into());
         let twins = Vec::from_iter(BTreeSet::<String>::from_iter(twins));
         let kind = TUNNEL_TYPES[tunnel];
-        let mut message = format!("has no {kind}, unlike other nodes, although one is available");
+        let mut message = format!("is missing its {kind}, although a free address is available");
         if !twins.is_empty() {
             message += &format!(
-                "; calico-node does not start while node {}, which is not ready, has the same node \
-                 address",
+                ". The calico-node pod cannot start because the node has the same IP address as \
+                 node {}, which is not ready",
                 join_first_names(&twins)
             );
         }

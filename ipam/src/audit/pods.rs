@@ -20,8 +20,7 @@ pub(super) fn check_pods(cluster: &Inventory, findings: &mut BTreeSet<Finding>) 
         let attempts = cluster.start_attempts(pod);
         if attempts >= MANY_SANDBOXES {
             let object = ObjectName::new("Pod", cluster.pod_text(pod));
-            let message =
-                format!("has not started, and holds the addresses of {attempts} sandboxes");
+            let message = format!("has not started, but has addresses from {attempts} sandboxes");
             findings.insert(
                 Finding::new(FindingKind::SandboxesLeft, object, message).with_pods(named(pod)),
             );
@@ -35,7 +34,7 @@ pub(super) fn check_pods(cluster: &Inventory, findings: &mut BTreeSet<Finding>) 
         if let Some((pod, other)) = cluster.runs_elsewhere(node, may_use) {
             let object = ObjectName::new("Node", cluster.node_text(node));
             let message = format!(
-                "does not exist, but is recorded for an address of pod {}, which is on node {}",
+                "does not exist, but an allocation for pod {} refers to it. The pod is on node {}",
                 cluster.pod_text(pod),
                 cluster.node_text(other)
             );

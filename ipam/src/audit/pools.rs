@@ -90,7 +90,8 @@ pub(super) fn families_without_pool(
             continue;
         }
         let name = format!("IPv{}", family.number());
-        let message = format!("pods use {name}, which has no pool, so no new pod can start");
+        let message =
+            format!("pods use {name}, but no {name} pool exists, so new pods cannot start");
         let object = ObjectName::new("IPFamily", name);
         findings.push(AnyFinding {
             family: Some(family),
@@ -158,7 +159,7 @@ impl<'a> OtherAddresses<'a> {
         let what = match exposed.len() {
             0 => return self.block_over_node(pool),
             1 => "the address of node",
-            _ => "the addresses of the nodes",
+            _ => "the addresses of nodes",
         };
         let kind = AnyFindingKind::Basic(FindingKind::PoolContainsNodes);
         let message = format!("can assign {what} {}", join_first_names(&exposed));
@@ -177,8 +178,9 @@ impl<'a> OtherAddresses<'a> {
             }
             let block = block_for(ip, &pool.pool)?;
             let is_claimable = !self.capacity.reserved().covers(block.net());
-            is_claimable
-                .then(|| format!("can give out block {block}, with the address of node {node}"))
+            is_claimable.then(|| {
+                format!("can assign block {block}, which contains the address of node {node}")
+            })
         };
         let message = self
             .node_addresses()
@@ -238,10 +240,10 @@ impl<'a> OtherAddresses<'a> {
         };
         let (what, exposed) = match (of_cluster_ips.len(), of_balancers.len()) {
             (0, 0) => return None,
-            (0, 1) => ("the address of the load balancer", of_balancers),
-            (0, _) => ("the addresses of the load balancers", of_balancers),
+            (0, 1) => ("the address of load balancer", of_balancers),
+            (0, _) => ("the addresses of load balancers", of_balancers),
             (1, _) => ("the cluster IP of Service", of_cluster_ips),
-            _ => ("the cluster IPs of the Services", of_cluster_ips),
+            _ => ("the cluster IPs of Services", of_cluster_ips),
         };
         let kind = AnyFindingKind::PoolContainsServices;
         let message = format!("can assign {what} {}", join_first_names(&exposed));
@@ -263,7 +265,7 @@ impl<'a> OtherAddresses<'a> {
 }
 
 fn describe_block_of_pool(block: IpNet, node: &str) -> String {
-    format!("has block {block}, with the address of node {node}")
+    format!("has block {block}, which contains the address of node {node}")
 }
 
 /// Returns whether nodes claim blocks of a pool.
@@ -281,7 +283,7 @@ fn why_unusable(pool: &Pool) -> Option<String> {
         return Some(if size < cidr.prefix_len() {
             format!("{cidr} is smaller than one of its blocks (blockSize {size})")
         } else {
-            format!("blockSize {size} is not possible for {cidr}")
+            format!("blockSize {size} is not valid for {cidr}")
         });
     }
     let selectors = [

@@ -168,7 +168,7 @@ impl AffinityTable {
                 ),
                 None => (
                     FindingKind::AffinityWithoutBlock,
-                    "the block of the affinity does not exist".into(),
+                    "the affinity's block does not exist".into(),
                 ),
                 Some(block) if block.owner.as_ref() != Some(owner) => {
                     let actual_owner = block
@@ -214,7 +214,7 @@ fn report_duplicate_affinities(
         let finding = Finding::new(
             FindingKind::DuplicateAffinity,
             ObjectName::of_block(*cidr),
-            format!("has affinities of several owners: {names}"),
+            format!("has affinities for several owners ({names})"),
         );
         findings.insert(finding.about(
             SubjectRow::Block(*cidr),

@@ -385,34 +385,31 @@ impl IpamScope {
         }
     }
 
-    /// Returns one sentence that says which pods are outside the scope and what follows from that;
+    /// Returns a text that says which pods are outside the scope and what follows from that;
     /// `None` if there are none.
     pub fn describe(&self, cluster: &Inventory) -> Option<String> {
         if let Decision::Uncertain(other, doubt) = self.decision {
             let claim = match doubt {
-                Doubt::Contradicted => "another IPAM is stated to assign the addresses".into(),
-                _ => format!("pods seem to get their addresses from {}", other.name()),
+                Doubt::Contradicted => "your settings specify another IPAM plugin".into(),
+                _ => format!("pods appear to get their addresses from {}", other.name()),
             };
-            return Some(format!(
-                "{claim}, but that is uncertain: {}",
-                doubt.reason()
-            ));
+            return Some(format!("{claim}, but {}", doubt.reason()));
         }
         if let Some(other) = self.of_cluster() {
             let cluster = match other {
-                OtherIpam::HostLocal if self.is_canal => "this is a Canal cluster: ",
+                OtherIpam::HostLocal if self.is_canal => "this is a Canal cluster, so ",
                 _ => "",
             };
             return Some(format!(
-                "{cluster}pods get their addresses from {}, not from Calico's IPAM, so only \
-                 collisions and what Calico allocates itself, such as tunnel addresses, can be \
-                 checked and released",
+                "{cluster}pods get their addresses from {}, not from Calico IPAM. Pods are \
+                 checked only for address conflicts. Calico's own allocations, such as tunnel \
+                 addresses, can still be checked and released",
                 other.name()
             ));
         }
         let mut parts = Vec::new();
         for (nodes, kind, source) in [
-            (&self.virtual_nodes, "virtual ", "a provider"),
+            (&self.virtual_nodes, "virtual ", "the node provider"),
             (&self.unselected_nodes, "", OtherIpam::Plugin.name()),
         ] {
             let mut names =
@@ -424,8 +421,8 @@ impl IpamScope {
                 _ => "nodes",
             };
             parts.push(format!(
-                "pods on the {kind}{noun} {} get their addresses from {source}, not from \
-                 Calico's IPAM, so they are only checked for collisions",
+                "pods on {kind}{noun} {} get their addresses from {source}, not from \
+                 Calico IPAM, so they are checked only for address conflicts",
                 join_first_names(&names)
             ));
         }

@@ -434,11 +434,11 @@ impl UsageCheck<'_> {
             }
             Some(pool) => format!("in pool {}, which is disabled", pool.key),
             None if self.scope.is_lost => {
-                "in no pool; pools and blocks may have been lost: restore them before you restart \
-                 any pod"
+                "outside all pools. The pools and blocks may have been lost, so restore them before \
+                 you restart any pod"
                     .into()
             }
-            None => "in no pool".into(),
+            None => "outside all pools".into(),
         };
         let message = format!("reported by {}, and {place}", self.join_reporters(ip));
         let finding = Finding::of_address(FindingKind::OutsidePools, ip, message);
