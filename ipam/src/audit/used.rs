@@ -434,8 +434,8 @@ impl UsageCheck<'_> {
             }
             Some(pool) => format!("in pool {}, which is disabled", pool.key),
             None if self.scope.is_lost => {
-                "outside all pools. The pools and blocks may have been lost, so restore them before \
-                 you restart any pod"
+                "outside all pools. The pools and blocks may have been lost, so restore them \
+                 before you restart any pod"
                     .into()
             }
             None => "outside all pools".into(),
