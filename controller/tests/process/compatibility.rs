@@ -156,12 +156,11 @@ async fn programs_succeed_each_release_on_an_api_server() {
 
 #[test]
 fn every_exception_is_used_and_on_the_upgrade_page() {
-    let pages = ["docs/upgrading.md", "docs/upgrading/older-versions.md"];
-    let pages = pages.map(|page| read(repo(page)));
+    let page = read(repo("docs/upgrading.md"));
     let exceptions = exceptions();
     for e in &exceptions {
         assert!(
-            pages.iter().any(|page| page.contains(&e.page)),
+            page.contains(&e.page),
             "describe this in docs/upgrading.md: {e:?}"
         );
         let allowed = match e.reason {

@@ -36,7 +36,7 @@ pub(super) fn released_chart(release: &str) -> String {
     format!("{RELEASES}/{release}/chart.tgz")
 }
 
-/// Returns the flags that docs/upgrading/older-versions.md prescribes for users of a release.
+/// Returns the flags that docs/upgrading.md prescribes for users of a release.
 fn setting(release: &str) -> &'static [&'static str] {
     match release {
         "251a9ad" => &["--set", "config.compatibility=251a9ad"],
