@@ -85,37 +85,6 @@ fn commands_are_found_in_blocks_and_in_prose() {
     );
 }
 
-/// Returns the lines with a comment in the shell code blocks of a text, including indented blocks.
-fn commented_lines(text: &str) -> Vec<&str> {
-    let mut commented = Vec::new();
-    let mut is_shell = false;
-    for line in text.lines().map(str::trim) {
-        if let Some(language) = line.strip_prefix("```") {
-            is_shell = language == "sh";
-        } else if is_shell && line.split_whitespace().any(|word| word.starts_with('#')) {
-            commented.push(line);
-        }
-    }
-    commented
-}
-
-#[test]
-fn comments_are_found_only_in_shell_blocks() {
-    let text = "# Title\n\n```sh\nls # all\necho $# a#b\n```\n\n```yaml\n# key\n```\n\n\
-                1. Step\n\n   ```sh\n   # first\n   ls\n   ```\n";
-    assert_eq!(commented_lines(text), ["ls # all", "# first"]);
-}
-
-/// By default, an interactive zsh treats a pasted comment as a command or as arguments.
-#[test]
-fn shell_blocks_contain_no_comments() {
-    for page in pages() {
-        let text = std::fs::read_to_string(&page).expect("found");
-        let commented = commented_lines(&text);
-        assert!(commented.is_empty(), "{}: {commented:?}", page.display());
-    }
-}
-
 struct Shell {
     folder: tempfile::TempDir,
     kubeconfig: PathBuf,

@@ -40,5 +40,6 @@ mod repository {
     mod links;
     mod releases;
     mod rules_and_findings;
+    mod shell_blocks;
     mod tidy;
 }

@@ -6,7 +6,7 @@ use ipam_tests::{files, repo};
 use pulldown_cmark::{Event, Options, Parser, Tag, TagEnd};
 
 /// The pages that a release names. The section of each alert is checked with the alerts.
-const RELEASED: [&str; 25] = [
+const RELEASED: [&str; 34] = [
     "README.md#install-it",
     "docs/configuration.md#large-clusters",
     "docs/dumps.md",
@@ -24,17 +24,26 @@ const RELEASED: [&str; 25] = [
     "docs/reference/metrics.md#dashboards-and-alerts",
     "docs/reference/rules.md",
     "docs/rules.md",
+    "docs/runbooks.md#a-pool-over-another-network",
     "docs/runbooks.md#adding-a-pool",
     "docs/runbooks.md#after-a-restore-of-etcd",
     "docs/runbooks.md#after-a-wrong-release",
+    "docs/runbooks.md#blocks-of-replaced-nodes",
+    "docs/runbooks.md#during-the-migration-to-v3",
     "docs/runbooks.md#lowering-the-cooldown",
+    "docs/runbooks.md#overlapping-blocks",
+    "docs/runbooks.md#pods-of-another-plugin",
     "docs/runbooks.md#pods-without-an-address",
+    "docs/runbooks.md#restarting-pods",
+    "docs/runbooks.md#restoring-a-pool",
+    "docs/runbooks.md#unknown-node-names",
+    "docs/runbooks.md#virtual-machines",
     "docs/security.md",
     "docs/upgrading.md",
     "charts/ipam-operator/README.md",
 ];
 
-fn pages() -> Vec<(PathBuf, String)> {
+pub(super) fn pages() -> Vec<(PathBuf, String)> {
     let mut pages = Vec::new();
     for name in [
         "README",
@@ -73,7 +82,7 @@ fn links(text: &str) -> Vec<String> {
     links
 }
 
-/// Returns the anchors that GitHub gives to the headings.
+/// Returns the anchors that GitHub gives to the headings, and those that the page sets itself.
 fn anchors(text: &str) -> Vec<String> {
     let mut anchors = Vec::new();
     let mut heading = String::new();
@@ -85,6 +94,10 @@ fn anchors(text: &str) -> Vec<String> {
                 let mut anchor = heading.to_lowercase().replace(' ', "-");
                 anchor.retain(|c| c.is_alphanumeric() || c == '-' || c == '_');
                 anchors.push(anchor);
+            }
+            Event::Html(html) | Event::InlineHtml(html) => {
+                let id = html.split("<a id=\"").nth(1);
+                anchors.extend(id.and_then(|id| id.split('"').next()).map(str::to_owned));
             }
             _ => {}
         }
@@ -138,11 +151,13 @@ fn released_links_keep_working() {
 }
 
 #[test]
-fn every_page_of_the_reference_is_in_its_index() {
-    let index = repo("docs/reference/README.md");
+fn every_page_of_the_manual_is_listed_in_the_readme() {
+    let index = repo("README.md");
     let listed = links(&std::fs::read_to_string(&index).expect("found"));
-    for (page, _) in files("docs/reference", &["md"]) {
+    for (page, _) in files("docs", &["md"]) {
         let is_listed = listed.iter().any(|link| index.with_file_name(link) == page);
-        assert!(is_listed || page == index, "{}", page.display());
+        // This page only forwards a released link.
+        let is_stub = page == repo("docs/metrics.md");
+        assert!(is_listed || is_stub, "{}", page.display());
     }
 }

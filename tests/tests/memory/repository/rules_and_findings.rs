@@ -17,7 +17,7 @@ fn table_of_rules(kind: VerdictKind) -> String {
     for verdict in Verdict::all().filter(|verdict| verdict.kind() == kind) {
         rules.entry(verdict.rule()).or_default().push(verdict);
     }
-    let mut table = String::from("| Rule | Reason | The verdict changes if |\n|---|---|---|\n");
+    let mut table = String::from("| Rule | Reason | The status changes if |\n|---|---|---|\n");
     for (rule, verdicts) in rules {
         let reasons = Vec::from_iter(verdicts.iter().map(|verdict| verdict.reason()));
         let (reasons, changes) = (reasons.join(", or "), verdicts[0].changes());
