@@ -3,6 +3,18 @@
 //! The planner, the recheck before a release, `ipamctl` and the reference model of the tests all
 //! use this function. It does not depend on the time: whether a pod is finished is part of the
 //! evidence, and [`schedule`](crate::schedule) determines how long a leak must wait.
+//!
+//! # Special cases
+//!
+//! * A pod whose status has no address is treated as starting, even if an annotation has one.
+//! * Until the kubelet reports a sandbox or an address, a pod's annotations may be copies from a
+//!   backup or a manifest. They protect an allocated address, but cause no finding about an
+//!   unallocated address. A static pod's annotations always count, because the kubelet may never
+//!   fill in its status.
+//! * `pod-network-gone` uses the API server's clock, and does not apply while that is unknown.
+//! * `pod-sandbox-replaced` identifies the current sandbox by the `containerID` annotation. Because
+//!   the annotation can lag, newer addresses and addresses of uncertain order are kept.
+//! * An IPv4-mapped IPv6 address is equal to its IPv4 form.
 
 use std::fmt;
 use std::net::IpAddr;

@@ -6,6 +6,11 @@
 //!   successor on the same node has room. Otherwise, the steps for that come first.
 //! * A step ends one pod, or rolls out one workload. Another diagnosis follows a single pod.
 //! * No pod is ended whose address somebody else uses, if IPAM could then assign the address.
+//!
+//! No pod is deleted while another pod of its workload is waiting for an address, or while an Event
+//! shows that IPAM refuses a pod that should get one. Job pods and pods without a controller come
+//! last. A workload with one replica is rolled out only if it is a Deployment, because other
+//! workloads stop the pod before they start its replacement. Update strategies are not read.
 
 mod successors;
 

@@ -5,6 +5,12 @@
 //!
 //! `attempts` makes the assignments, and `cause` has the causes other than a lack of room. `wording`
 //! and `steps` turn such a cause into sentences and steps, and `reason` words a lack of room.
+//!
+//! An unknown sandbox error is a problem even if the pod has received an address since the Event,
+//! because a later step such as a second network may fail on every attempt. Such an Event is ignored
+//! while the pod is less than a minute old, and once the address is five minutes old. A missing
+//! calico-node is ignored while the pod is less than a minute old or its node is less than ten
+//! minutes old.
 
 mod attempts;
 mod cause;

@@ -65,10 +65,10 @@ impl fmt::Display for Shortage {
         match self {
             Self::Refused(e) => f.write_str(&chain(e)),
             Self::StrictAffinity => f.write_str(
-                "no block is left to claim, and strict affinity forbids using the free addresses \
-                 in the blocks of others",
+                "no unclaimed block is left, and strict affinity prevents borrowing from other \
+                 nodes",
             ),
-            Self::Exhausted => f.write_str("the pools that it may use have no free address"),
+            Self::Exhausted => f.write_str("the eligible pools have no free addresses"),
         }
     }
 }

@@ -1,5 +1,12 @@
 //! The command `room`: shows how many more pods get an address on each node, and how many more nodes
 //! get a block of each pool.
+//!
+//! A node has a row for each IP family that its pods use. A node without pods has rows for the
+//! families that most pods in the cluster use. Virtual nodes are omitted.
+//!
+//! If no pool selects a node, its room is counted in the pools that its pods explicitly request.
+//! Without such pools, the node has a row only if one of its pods has an address or has been waiting
+//! for a minute. Otherwise the last line of the output mentions the node.
 
 mod namespaces;
 mod remedies;

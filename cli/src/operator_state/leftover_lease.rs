@@ -2,6 +2,9 @@
 //!
 //! `helm uninstall` removes the permissions together with the pods, so the leader often cannot give
 //! up its Lease. A running leader renews its Lease at least every two seconds.
+//!
+//! If the operator's Lease is held but no pod exists, as is the case just after `helm uninstall`,
+//! `doctor` waits up to 15 seconds to see whether the Lease is renewed.
 
 use std::time::Duration;
 

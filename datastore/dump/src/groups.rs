@@ -1,5 +1,10 @@
 //! The choice of the API group whose rows are loaded. A dump has objects of both groups if Calico's
 //! API server shows some of the v1 objects in v3, and after Calico's migration to v3.
+//!
+//! If the chosen group has no pools in the dump, the pools of the other group are used. Other missing
+//! objects, such as settings, are taken only from `projectcalico.org/v3`, and only if the dump has no
+//! blocks or handles in that group. In that case they are the API server's view of the current
+//! objects, whereas a copy left by a migration would be outdated.
 
 use std::collections::BTreeSet;
 use std::io::BufRead as _;

@@ -118,12 +118,14 @@ impl RequestAnnotations {
         let chosen = of_either(FAMILIES);
         let families = chosen.as_ref().map(Annotation::families).transpose()?;
         match (of_pod(ADDRESSES), of_pod(NO_IPAM)) {
-            (Some(both), Some(_)) => Err(both.invalid(format!("excludes {NO_IPAM}"))),
+            (Some(both), Some(_)) => {
+                Err(both.invalid(format!("cannot be combined with {NO_IPAM}")))
+            }
             (Some(fixed), None) => fixed.addresses().map(PodRequest::Fixed),
             (None, Some(fixed)) => fixed.addresses().map(PodRequest::Unallocated),
             (None, None) => match chosen {
                 Some(annotation) if families == Some([false; 2]) => {
-                    Err(annotation.invalid("names no IP family".into()))
+                    Err(annotation.invalid("specifies no IP family".into()))
                 }
                 _ => Ok(PodRequest::Any { pools, families }),
             },
@@ -402,7 +404,9 @@ impl<'a> Annotation<'a> {
         let list = self.list()?;
         let known = ["IPv4", "IPv6"];
         match list.iter().find(|name| !known.contains(&name.as_str())) {
-            Some(other) => Err(self.invalid(format!("names {other:?} instead of IPv4 or IPv6"))),
+            Some(other) => {
+                Err(self.invalid(format!("specifies {other:?} instead of IPv4 or IPv6")))
+            }
             None => Ok(known.map(|family| list.iter().any(|name| name == family))),
         }
     }
@@ -411,18 +415,18 @@ impl<'a> Annotation<'a> {
         let mut addresses: Vec<IpAddr> = Vec::new();
         for text in self.list()? {
             let Ok(ip) = text.parse().map(|ip: IpAddr| ip.to_canonical()) else {
-                return Err(self.invalid(format!("names {text:?}, which is not an IP address")));
+                return Err(self.invalid(format!("specifies {text:?}, which is not an IP address")));
             };
             if addresses
                 .iter()
                 .any(|other| other.is_ipv4() == ip.is_ipv4())
             {
-                return Err(self.invalid("names more than one address of an IP family".into()));
+                return Err(self.invalid("specifies more than one address of an IP family".into()));
             }
             addresses.push(ip);
         }
         if addresses.is_empty() {
-            Err(self.invalid("names no address".into()))
+            Err(self.invalid("specifies no address".into()))
         } else {
             Ok(addresses)
         }

@@ -7,6 +7,32 @@
 //! No object shows whether it works, or since when an address is leaked. But an operator knows when
 //! it first saw a leak, and a leak is never older than its allocation. One of the two must show
 //! that the controller is not late.
+//!
+//! # Why it is safe to release what calico-kube-controllers keeps
+//!
+//! * `pod-finished` with no address in the status, or with an invalid annotation: `Succeeded` and
+//!   `Failed` are final, and the kubelet has stopped all containers.
+//! * `pod-network-gone`: the CNI plugin has reported that the network was removed, no container is
+//!   running, and the deletion timestamp has passed.
+//! * `pod-recreated`: a sandbox is never older than its pod, except for static pods, which the rule
+//!   skips. A node whose clock is more than ten minutes behind still has the grace period to
+//!   report the address.
+//! * `pod-unscheduled`: a pod without a node has no sandbox, the recorded node was deleted, and the
+//!   grace period applies.
+//! * `pod-sandbox-replaced`: the kubelet stops a sandbox before it creates the next one, and never
+//!   returns to an earlier sandbox.
+//! * `pod-has-other-address` with `podIP` but no `podIPs`, or with no node: the kubelet sets both
+//!   fields for the current sandbox, and all addresses of that sandbox are kept together.
+//! * An allocation without a handle or node still specifies its pod, which is rechecked as usual.
+//!   The grace period always applies.
+//! * A VM address that has only an alternate owner, only a handle, or no `pod` attribute: the
+//!   recheck confirms that neither the VM nor a standalone instance exists.
+//! * An empty block with only Windows host reservations, or a node's last block outside all pools:
+//!   the block is kept if a pod or node reports any of its addresses.
+//! * A node's last block whose release was interrupted: the write fails if an address has been
+//!   assigned in the meantime.
+//! * An unlabelled affinity of a deleted node: the recheck confirms that the node is absent, and
+//!   the block is empty, missing or owned by another node.
 
 use chrono::TimeDelta;
 use ipam_accounting::facts::{Finished, Lookup, OwnerClass};

@@ -1,8 +1,19 @@
 //! The closed list of commands that change a cluster. No other module can construct one.
 //!
 //! A caller may print such a command only if it has read or been given all of its inputs, and has
-//! made the check that `docs/reference/advice.md` names for the kind. Otherwise it names the cause,
-//! and links a runbook.
+//! made the check in this table. Otherwise it explains the cause and links to a runbook.
+//!
+//! | command | required check |
+//! |---|---|
+//! | `adopt` | The pods were read the way `adopt` reads them. |
+//! | `release`, `repair` | Calico's migration cannot be holding the lock. For a release, no pods are hidden, and the step warns if the operator is stopped or paused. |
+//! | create a pool | The simulation passes. The user chooses the range. Encapsulation and NAT are copied from existing pools. |
+//! | create a reservation, change settings | The simulation passes. A reservation for nodes never covers a whole pool. |
+//! | enable or disable a pool | The simulation passes. The Tigera operator's Installation is changed first. Virtual machines that could not restart are listed. |
+//! | delete a pool | `drain` reports that the deletion is safe. |
+//! | change a pool annotation, start a probe pod | The pods can get addresses from the other pools. |
+//! | delete a running pod, roll out a workload | The replacement pods can get addresses. |
+//! | delete a pod that is not running | The pod is not static and does not run a virtual machine. |
 
 use ipam_objects::text::escape_json;
 use ipam_objects::workloads::Workload;

@@ -1,4 +1,9 @@
 //! The text and the commands of each kind of change, with all of its conditions.
+//!
+//! A pool that the Tigera operator manages is disabled with `disableNewAllocations` in the
+//! Installation. Before Calico v3.29 that field does not exist, so the node selector `!all()` is used
+//! instead. The step then also patches the pool, because the Tigera operator may need Calico's API
+//! server to apply the change.
 
 use ipam::model::{ConfigKind, Pool};
 use ipam_accounting::inventory::Trust;

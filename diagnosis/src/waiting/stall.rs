@@ -3,6 +3,14 @@
 //! The absence of `FailedCreatePodSandBox` does not show that the network works. If the plugin also
 //! fails to remove a sandbox, the kubelet makes no new attempt and repeats only `SandboxChanged`.
 //! Events also expire, by default after an hour.
+//!
+//! A pod is reported in two cases:
+//!
+//! * `SandboxChanged` has occurred at least three times over at least three minutes, most recently
+//!   within the last 15 minutes. The exceptions are a later Event about an image or a volume, and a
+//!   new address that the pod has had for five minutes.
+//! * The pod has had no sandbox for 15 minutes. The exceptions are a node that is not ready, an Event
+//!   that shows another cause, and an address that the plugin assigned during the wait.
 
 use chrono::TimeDelta;
 use ipam_accounting::Time;

@@ -1,4 +1,7 @@
 //! The block into which each address is adopted, and who gets a lost block.
+//!
+//! In a recreated block, addresses that are in use but cannot be adopted are queued after all other
+//! free addresses, so Calico assigns them last.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

@@ -60,9 +60,9 @@ pub(crate) struct TenancyRow {
     /// Timestamp of the allocation; missing if it has none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub from: Option<String>,
-    /// The tenancy had not ended at this time.
+    /// The allocation still existed at this time.
     pub last_seen: String,
-    /// The tenancy had ended at this time; missing if no end is known.
+    /// The allocation had ended at this time; missing if no end is known.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub until: Option<String>,
     /// Whether it certainly existed at the time of `--at`; missing without that option.
@@ -98,7 +98,7 @@ pub(super) fn rows(history: &History, period: Period) -> Vec<TenancyRow> {
     spans.map(row).collect()
 }
 
-/// A period in which tenancies may have ended without a line in the logs.
+/// A period in which allocations may have ended without being logged.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub(crate) struct HistoryGap {
     /// Its start; missing if the logs cover nothing earlier.
@@ -142,7 +142,7 @@ pub(crate) struct HistorySummary {
     /// items; `candidates-or-nobody`; or `unknown`, of which the items are some possibilities.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub answer: Option<&'static str>,
-    /// Why the answer is unknown, or why no tenancy that has ended is known.
+    /// Why the answer is unknown, or why no past allocation is known.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
     /// The gaps from the time in question on.

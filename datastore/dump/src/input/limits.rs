@@ -1,4 +1,4 @@
-//! Limits on input, far above real use. `docs/reference/dumps.md` lists them.
+//! Limits on input, far above real use. `docs/dumps.md` lists them.
 
 /// Length of the text of one object or configuration file, and of one line. etcd stores 1.5 MiB.
 pub(crate) const OBJECT: usize = 16 << 20;

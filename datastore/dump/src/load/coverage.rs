@@ -1,4 +1,9 @@
 //! What the inputs themselves show about missing objects: marks, pages of lists, and cuts.
+//!
+//! A kind is incomplete if a list has `continue` or `remainingItemCount` and a later page is missing,
+//! or if there are fewer objects than `collect` recorded in the annotation `ipam-operator/objects`.
+//! If YAML ends in the middle of a line or of a pod, the last kind is incomplete, and so is every
+//! kind whose objects are spread over the file. A final `---` line shows that the file is complete.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -2,6 +2,14 @@
 //!
 //! A damaged file that the user has named is an error. One in a folder or an archive is not,
 //! because bundles have such files; instead, the kinds that it may have had are incomplete.
+//!
+//! If the path of a damaged file contains a kind, as `pods.yaml` and `nodes/n1.yaml` do, only that
+//! kind is incomplete. Otherwise all kinds are. A kubectl error among the objects counts as damage.
+//!
+//! If a file contains only an error, and neither the error nor the path mentions a kind, all kinds
+//! are incomplete except those that `collect` counted and those with a complete list in their own
+//! file. A line such as `Connection to bastion closed.` makes the kinds in its file incomplete,
+//! unless it follows the end of a list.
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,14 @@
 //! Owners of allocations that a dump may lack although it has other objects of their kind, because
 //! it was made of some namespaces or nodes only.
+//!
+//! | the dump contains | treated as unknown |
+//! |---|---|
+//! | no pod in a namespace that has allocations | the pods in that namespace |
+//! | host-network pods, but no pod on a node that has allocations | the missing pods on that node |
+//! | no virtual machine in a namespace that has allocations for one | the virtual machines in that namespace |
+//! | unfinished pods on a node, but not the Node | that node |
+//! | neither the Node nor a pod for most nodes that have blocks or allocations | those nodes and their pods |
+//! | only one Node, and a host-network pod on it | all other nodes and their pods |
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,13 @@
 //! Decides a case by what its pods and nodes say, which is more than a cache keeps. Every second
 //! read decides here, so no alarm asks for an adoption that would find nothing.
+//!
+//! After a sandbox is replaced, the pod's status shows the old address until the kubelet has pulled
+//! the images. That address is not reported if Calico's annotations show another address and either
+//! `PodReadyToStartContainers` is `False` or the annotated address was allocated after the pod's
+//! last container exited. It is also not reported if no container is running and the annotations
+//! show that the network was removed. Other cases look the same as a pod whose containers crashed
+//! after an etcd restore. On a dump, the operator does not read pods again, so its findings include
+//! these stale addresses.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

@@ -1,4 +1,9 @@
 //! The handle under which the address of a pod is adopted.
+//!
+//! The CNI plugin's handle `NETWORK.CONTAINER` is used if Calico's annotations match the pod's
+//! status and the network name is certain. The name comes from another address of the pod, from a
+//! surviving handle, or from the only network on the node or in the cluster. Otherwise the handle
+//! is `adopted.POD-UID`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;

@@ -3,6 +3,11 @@
 //! One line is enough to name an owner. But a tenancy has no line until it ends, so "nobody" needs
 //! all lines from the time in question up to a *horizon*: a time by which every tenancy of that time
 //! has either ended or is known. The present state is one, and so is any later tenancy of the address.
+//!
+//! The answers assume that node clocks agree to within a second, and that a watch has caught up two
+//! seconds after it last responded. The CNI plugin takes its timestamp before it writes, so a slow
+//! allocation appears to start early. An allocation that an etcd restore brought back is recognized
+//! only if the logs contain its first release.
 
 use chrono::TimeDelta;
 use ipam_accounting::{Inventory, Time};

@@ -1,4 +1,10 @@
 //! The steps that delete an unused pool, so that it stays deleted and new pods still start.
+//!
+//! | installation | additional step | reason |
+//! |---|---|---|
+//! | Tigera operator, Calico v3.28 or later, pool without its label | Remove the pool from the Installation. | The pool would be recreated. |
+//! | Tigera operator before Calico v3.28 | Replace the entry's CIDR with that of the replacement pool. | Without an entry, no new pod gets an address in that family. |
+//! | manifests, last pool in its family | Set `NO_DEFAULT_POOLS`, and remove `CALICO_IPV4POOL_CIDR` and `CALICO_IPV6POOL_CIDR`. | calico-node would create a default pool, and does not start with both settings. |
 
 use ipam::pools::{Enabled, PoolState, Use, enabled};
 use ipam_accounting::plural::quantity;

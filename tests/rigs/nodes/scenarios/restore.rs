@@ -75,7 +75,7 @@ pub async fn by_the_runbook(cluster: &mut Cluster) {
     }
     until_conflicts_are_reported(cluster, &adopted).await;
 
-    // Step 7. After the unlock, the kubelet removes the old sandbox of `returning` once more, which
+    // Steps 7 to 9. After the unlock, the kubelet removes the old sandbox of `returning` once more, which
     // frees the address that another pod has got since.
     let locked = cluster.terminal.run("ipamctl doctor").await;
     cluster.follow(&locked).await;
@@ -96,7 +96,7 @@ pub async fn by_the_runbook(cluster: &mut Cluster) {
     let have_ended = async || !cluster.shows_conflict().await;
     until("the operator shows no conflict", have_ended).await;
 
-    // Steps 8 and 9. The earlier addresses of a rebooted pod stay allocated until it ends.
+    // Steps 11 and 12. The earlier addresses of a rebooted pod stay allocated until it ends.
     let delete = "kubectl get ipreservations -o name | grep /unlock- | xargs -r kubectl delete";
     cluster.terminal.run(delete).await;
     cluster.deploy("new", 4, on("n2")).await;
