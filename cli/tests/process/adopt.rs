@@ -53,11 +53,11 @@ ADDRESS   RESULT       USED BY       NODE  REASON
 10.0.0.8  would-adopt  pod ns/web-3  b     its block is lost
 10.0.0.9  would-adopt  pod ns/web-4  a     its block is lost
 
-Block 10.0.0.8/29 is to be restored, with its affinity.
-Dry run: 3 would be adopted, and 1 refused; nothing was written.
+Block 10.0.0.8/29 will be restored with its affinity.
+Dry run: 3 would be adopted, and 1 refused. Nothing was changed.
 
-For the refused addresses, once all others are adopted:
-  Get the steps that give another address to pod ns/web-1:
+After all other addresses are adopted, fix the refused addresses:
+  Find out how to get a new address for pod ns/web-1:
       ipamctl doctor --from=DUMP
 ";
     assert!(found.starts_with(want), "{found}");
@@ -65,7 +65,7 @@ For the refused addresses, once all others are adopted:
 
     let (_, error, code) = run(&["adopt", "--yes", "--from", name(&file)]);
     assert!(
-        error.contains("add --dry-run") && code == Some(1),
+        error.contains("Add --dry-run") && code == Some(1),
         "{error}"
     );
 }

@@ -170,9 +170,9 @@ fn following_the_reason_of_an_unknown_answer_makes_it_known() {
     for (further, advice) in [
         (
             &["--logs", name(&filtered)][..],
-            "Give all lines that contain \"tenancy=\"",
+            "every line that contains \"tenancy=\"",
         ),
-        (&["--logs", name(&whole)], "a dump with --from"),
+        (&["--logs", name(&whole)], "use --from to add a dump"),
         (&["--from", name(&state)], "--dumped-at"),
     ] {
         args.extend(further);
@@ -182,7 +182,7 @@ fn following_the_reason_of_an_unknown_answer_makes_it_known() {
     let too_early = ["history", "n1", "--dumped-at", "2026-12-22T14:00Z"];
     let (_, error, code) = run(&[&too_early, &args[..]].concat());
     assert!(
-        code == Some(1) && error.contains("of 2026-12-22T14:30:00Z"),
+        code == Some(1) && error.contains("made at 2026-12-22T14:30:00Z"),
         "{error}"
     );
     args.extend(["--dumped-at", DUMPED]);
@@ -220,7 +220,7 @@ fn logs_may_be_compressed_piped_split_and_reversed() {
     let (stdout, notes, code) = result(&child.wait_with_output().expect("ends"));
     assert_eq!((answer(&stdout).0.as_str(), code), ("nobody", Some(0)));
     assert!(
-        notes.contains("cut.gz cannot be read to its end"),
+        notes.contains("cut.gz could only be read in part"),
         "{notes}"
     );
 
@@ -262,7 +262,7 @@ fn a_time_without_a_zone_says_which_was_assumed() {
     assert_eq!(answer(&stdout).0, "owner batch/job-7");
     assert!(stdout.contains(r#""assumedZone": "+01:00""#), "{stdout}");
     assert!(
-        notes.contains("(UTC+01:00): 2026-12-22T13:15:00Z"),
+        notes.contains("(UTC+01:00), which is 2026-12-22T13:15:00Z"),
         "{notes}"
     );
     let (_, error, code) = ask("2025-10-26 02:30");
@@ -294,7 +294,7 @@ fn an_address_outside_the_pools_is_said_to_be() {
     let (logs, state) = (file(&logs()), state());
     for (ip, is_outside) in [("192.0.2.1", true), ("10.0.0.200", false)] {
         let (_, notes, _) = run(&["history", ip, "--logs", name(&logs), "--from", name(&state)]);
-        let is_said = notes.contains("none of the present pools");
+        let is_said = notes.contains("not in any current pool");
         assert_eq!(is_said, is_outside, "{notes}");
     }
 }

@@ -55,9 +55,9 @@ fn reports_and_names_leave_out_the_tunnel_of_a_node_whose_pod_runs() {
     assert_eq!(unused(&cluster, &[]), ["10.1.0.8", "10.1.0.9"]);
     let (names, notes) = on_dump(&cluster, &["check", "--only", "leaked", "-o", "name"]);
     assert_eq!(names, "ip/10.1.0.8\nip/10.1.0.9\n");
-    assert!(notes.contains("left out 1 leaked address"), "{notes}");
+    assert!(notes.contains("omitted 1 leaked address"), "{notes}");
     let (text, _) = on_dump(&cluster, &["explain", "10.1.0.0"]);
-    let why = "not at present: 10.1.0.1 of the same node is or may be in use";
+    let why = "not currently, because 10.1.0.1 of the same node is or may be in use";
     assert!(words(&text).contains(why), "{text}");
 }
 
@@ -100,19 +100,23 @@ fn an_entry_without_its_object_says_what_it_keeps() {
     for (entry, want) in [
         (
             "nodes: [b]",
-            format!("note: optOut.nodes: \"b\" matches no existing node, but keeps {both};"),
+            format!(
+                "note: optOut.nodes: \"b\" matches no existing node, but still protects {both}."
+            ),
         ),
         (
             "namespaces: [old]",
-            "namespace, but keeps 1 address (10.3.0.0);".into(),
+            "namespace, but still protects 1 address (10.3.0.0).".into(),
         ),
         (
             "cidrs: [10.3.0.0/30]",
-            "all pools, but keeps 1 address (10.3.0.0);".into(),
+            "all pools, but still protects 1 address (10.3.0.0).".into(),
         ),
         (
             "pools: [typo]",
-            format!("is unknown, so it keeps everything outside of the pools: {both};"),
+            format!(
+                "is unknown, so the entry protects everything outside the pools, which is {both}."
+            ),
         ),
         (
             "nodes: [c]",
@@ -217,7 +221,10 @@ async fn a_replaced_pool_stays_excluded_by_the_cidr_in_the_lease() {
     let release = |ips: &str| format!("release --yes --config {} 10.1.0.0 {ips}", name(&file));
     let (text, gone) = lab.released(&[&release("10.2.0.8")]).await;
     assert_eq!(gone, ["10.2.0.8"], "{text}");
-    assert!(text.contains("but keeps 1 address (10.1.0.0)"), "{text}");
+    assert!(
+        text.contains("but still protects 1 address (10.1.0.0)"),
+        "{text}"
+    );
 
     remember(&lab, "stale", "10.9.0.0/24").await;
     let (text, gone) = lab.released(&[&release("10.2.0.9")]).await;
@@ -254,10 +261,8 @@ async fn split_warns_of_an_opt_out_which_still_covers_the_parts() {
     let old = config("optOut: {pools: [legacy]}");
     let split = format!("split legacy 2 --config {}", name(&old));
     let text = lab.session(&["lock", &split, "unlock"]);
-    let (_, advice) = text
-        .split_once("before you remove the entry: ")
-        .expect(&text);
-    let parts = advice.lines().next().expect("names");
+    let (_, advice) = text.split_once("add the new pools (").expect(&text);
+    let (parts, _) = advice.split_once(") to optOut.pools").expect(&text);
     assert_eq!(parts, "split-legacy-0, split-legacy-1");
 
     let advised = config(&format!("optOut: {{pools: [{parts}]}}"));

@@ -177,7 +177,7 @@ async fn repair_without_a_lock_is_as_careful_as_the_operator() {
 
     opt_out(None).await;
     let text = lab.session(&["repair --yes --wait 1m"]);
-    assert!(text.contains("--wait must be at least 15m"), "{text}");
+    assert!(text.contains("Set --wait to at least 15m"), "{text}");
     let text = lab.session(&["repair --yes --wait 0s --force"]);
     assert!(text.contains("warning: the datastore is not"), "{text}");
     assert!(!objects(&lab).await.contains("node-c-10-48-60-0-26"));
@@ -227,7 +227,7 @@ async fn help_names_the_wait_with_and_without_a_lock() {
     for statement in [
         format!("[default: {locked}m]"),
         "The default applies only to a locked datastore".to_owned(),
-        format!("Without a lock, the command waits {unlocked}m"),
+        format!("Without a lock, the default is {unlocked}m"),
     ] {
         assert!(help.contains(&statement), "{statement}: {help}");
     }

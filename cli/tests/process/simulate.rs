@@ -56,7 +56,7 @@ fn new_nodes_claim_then_borrow_then_fail() {
         0,
         "",
     );
-    let full = "new-node-4: the pools that it may use have no free address";
+    let full = "new-node-4: the eligible pools have no free addresses";
     gives(
         &small(),
         "--nodes 4 --pods-per-node 8",
@@ -64,7 +64,7 @@ fn new_nodes_claim_then_borrow_then_fail() {
         8,
         full,
     );
-    let strict = "new-node-3: no block is left to claim, and strict affinity";
+    let strict = "new-node-3: no unclaimed block is left, and strict affinity";
     let list = gives(
         &small(),
         "--nodes 3 --strict-affinity",
@@ -180,7 +180,7 @@ fn a_new_pool_of_a_family_that_pods_do_not_get_has_a_note() {
             Some(&small()),
             &format!("simulate --add-pool {cidr} --pods 1"),
         );
-        assert_eq!(err.contains("take no address of"), is_noted, "{err}");
+        assert_eq!(err.contains("get no addresses from"), is_noted, "{err}");
     }
 }
 
@@ -208,7 +208,7 @@ fn a_pod_that_lacks_its_second_address_gives_the_first_back() {
         changes,
         &[[50, 0, 0, 4], [100, 0, 2, 3]],
         4,
-        "new-node-2: the pools",
+        "new-node-2: the eligible pools",
     );
 }
 
@@ -221,7 +221,7 @@ fn another_block_size_assigns_what_lives_in_the_pool_again() {
         "--block-size 27",
         &[[19, 0, 0, 1]],
         2,
-        "b: no block",
+        "b: no unclaimed block",
     );
 }
 
@@ -239,7 +239,7 @@ fn reclaimed_leaks_serve_the_pods_that_wait() {
         "--strict-affinity",
         &[[63, 0, 0, 2]],
         1,
-        "a: no block",
+        "a: no unclaimed block",
     );
     let list = gives(&cluster, "--reclaim-leaks", &[[56, 0, 0, 2]], 0, "");
     assert_eq!(list["summary"]["reclaimed"], 2);
@@ -251,7 +251,7 @@ fn reclaimed_leaks_serve_the_pods_that_wait() {
         "--reclaim-leaks",
         &[[63, 0, 0, 2]],
         1,
-        "a: no block",
+        "a: no unclaimed block",
     );
 }
 
@@ -301,17 +301,21 @@ fn recommended(command: &str) -> Value {
 #[test]
 fn a_plan_without_a_cidr_names_the_prefix_of_both_families() {
     // 111 addresses are two blocks of 64, and 600 blocks need a pool of 1024.
-    let want = "a /16 with block size 26 for IPv4, and a /112 with block size 122 for IPv6";
+    let want =
+        "a /16 pool with block size 26 for IPv4, and a /112 pool with block size 122 for IPv6";
     for command in [
         "simulate --nodes 300",
         "simulate --new-cluster --add-nodes 300",
     ] {
         let (out, _, code) = ran(None, command);
         assert!(code == 0 && out.contains(want), "{out}");
-        assert!(out.contains("room for 512 such nodes"), "{out}");
+        assert!(out.contains("supports 512 such nodes"), "{out}");
     }
     let (out, _, _) = ran(Some(&small()), "simulate --nodes 300 --pods-per-node 110");
-    assert!(out.contains("First failure") && out.contains(want), "{out}");
+    assert!(
+        out.contains("At the first failure") && out.contains(want),
+        "{out}"
+    );
     let (out, _, code) = ran(None, "simulate --nodes 3 --block-size 31");
     assert!(code == 2 && out.contains("only 20 blocks"), "{out}");
 }
@@ -351,10 +355,14 @@ fn the_calculator_recommends_one_size_or_a_larger_pool() {
     assert_eq!(size("--cidr 10.0.0.0/24 --nodes 10 --pods-per-node 10"), 28);
     let (out, _, code) = ran(None, "simulate --cidr 10.0.0.0/24 --nodes 3");
     assert!(
-        code == 2 && out.contains("need a /23, with block size 26"),
+        code == 2 && out.contains("need a /23 pool with block size 26"),
         "{out}"
     );
-    assert_eq!(out.matches("gets no IPv4 address").count(), 1, "{out}");
+    assert_eq!(
+        out.matches("cannot get an IPv4 address").count(),
+        1,
+        "{out}"
+    );
     let default = out.lines().find(|line| line.ends_with("default"));
     assert!(
         default.is_some_and(|l| l.trim().starts_with("26 ")),
@@ -372,7 +380,7 @@ fn bad_and_contradictory_arguments_are_refused() {
             ("simulate --add-nodes 3", "no kubeconfig found"),
             ("simulate --nodes 3 --reclaim-leaks", "no kubeconfig found"),
             ("simulate --nodes 3 --add-nodes 3", "cannot be used with"),
-            ("simulate --nodes 3 --reserve 10.0.0.1", "add --cidr"),
+            ("simulate --nodes 3 --reserve 10.0.0.1", "Add --cidr"),
             ("simulate --nodes -1", "from 1 to 10000"),
             ("simulate --nodes 1000000", "from 1 to 10000"),
             ("simulate --block-size 64", "from 20 to 32"),
@@ -383,11 +391,11 @@ fn bad_and_contradictory_arguments_are_refused() {
             ),
             (
                 "simulate --cidr 10.0.0.0/8 --nodes 10000 --pods-per-node 500",
-                "too many",
+                "new pods, because the limit is",
             ),
             (
                 "simulate --cidr 10.0.0.0/8 --nodes 10000 --block-size 32 --strict-affinity --max-blocks-per-host 200",
-                "blocks are too many",
+                "new blocks, because the limit is",
             ),
             (
                 "simulate --cidr 10.0.0.0/24 --nodes 1 --block-size 122",
@@ -395,11 +403,11 @@ fn bad_and_contradictory_arguments_are_refused() {
             ),
             (
                 "simulate --cidr 10.0.0.0/24 --nodes 1 --block-size 22",
-                "smaller than one block",
+                "smaller than one /22 block",
             ),
             (
                 "simulate --cidr 10.0.0.0/24 --nodes 1 --max-blocks-per-host 2",
-                "add --strict-affinity",
+                "Add --strict-affinity",
             ),
             (
                 "simulate --cidr 10.0.0.0/24 --nodes 1 --reclaim-leaks",
@@ -412,25 +420,28 @@ fn bad_and_contradictory_arguments_are_refused() {
         &[
             ("simulate --disable-pool q", "10.0.0.0/27"),
             ("simulate --add-pool 10.0.0.0/16", "overlaps pool p"),
-            ("simulate --add-pool p=10.1.0.0/16", "pool p exists"),
+            ("simulate --add-pool p=10.1.0.0/16", "pool p already exists"),
             ("simulate --add-pool 127.1.0.0/16", "the loopback range"),
             ("simulate --add-pool fe80::/64", "the link-local range"),
             ("simulate --add-pool 224.0.0.0/16", "the multicast range"),
             ("simulate --add-pool 10.2.0.0/16=10.1.0.0/16", "name"),
-            ("simulate --add-pool 10.1.0.0/28", "smaller than one block"),
+            (
+                "simulate --add-pool 10.1.0.0/28",
+                "smaller than one /26 block",
+            ),
             (
                 "simulate --add-pool q=10.1.0.0/16 --disable-pool q",
                 "both added and disabled",
             ),
             ("simulate --disable-pool p --block-size p=28", "not enabled"),
             ("simulate --block-size 28,30", "two block sizes"),
-            ("simulate --reserve 10.9.0.1", "lies in no pool"),
+            ("simulate --reserve 10.9.0.1", "is not in any pool"),
             ("simulate --pods 1 --on-nodes has(x)", "no node matches"),
             (
                 "simulate --pods 1 -n other",
                 "namespace other was not found",
             ),
-            ("simulate --nodes 1 --tunnels 2", "needs --cidr"),
+            ("simulate --nodes 1 --tunnels 2", "requires --cidr"),
         ],
     );
     let mut without_blocks = small();
@@ -439,6 +450,6 @@ fn bad_and_contradictory_arguments_are_refused() {
         .retain(|object| object["kind"] != "IPAMBlock");
     refuses(
         Some(&without_blocks),
-        &[("simulate --pods 1", "lacks objects of kind IPAMBlock")],
+        &[("simulate --pods 1", "has no IPAMBlock objects")],
     );
 }

@@ -43,7 +43,7 @@ pub async fn splits_pools(lab: &Lab) {
     let all = refused + &done;
     let (of_tunnels, rest): (Vec<_>, Vec<_>) = all
         .split_inclusive('\n')
-        .partition(|line| line.contains("may give up its tunnel address"));
+        .partition(|line| line.contains("can lose its tunnel address"));
     assert_eq!(of_tunnels.is_empty(), lab.plane.group == ApiGroup::V1);
     golden("live/split.txt", rest.concat());
     // No pool is left terminating, as one would be that was deleted with Calico's finalizer.
@@ -184,7 +184,7 @@ pub async fn splits_pools_despite_lost_responses(lab: &Lab) {
     proxy.spoil(Method::POST, "/ippools", Spoil::CutRequest);
     let text = split("services");
     assert!(
-        text.contains("pool split-services-1 may have been created or not")
+        text.contains("could not confirm that pool split-services-1 was created")
             && text.contains("[exit status 1]"),
         "{text}"
     );

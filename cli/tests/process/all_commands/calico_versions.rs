@@ -82,7 +82,7 @@ async fn refuses_to_split_pools_of_the_tigera_operator(lab: &Lab) {
         let (before, split) = (lab.pools().await, format!("split {pool} 2"));
         expect(lab, &split, 1, &["Do not split its entry"]);
         expect(lab, "lock", 0, &["Felix stops", "pods cannot be deleted"]);
-        let refusal = ["Do not split its entry", "the datastore stays locked"];
+        let refusal = ["Do not split its entry", "The datastore remains locked"];
         expect(lab, &split, 1, &refusal);
         expect(lab, "unlock", 0, &["locked by alice"]);
         assert_eq!(lab.pools().await, before);
@@ -160,11 +160,15 @@ async fn accounts_for_every_entry_of_a_report(lab: &Lab) {
     let other = json!({"sequenceNumber": null, "handle": "other"});
     let rounded = |seq: Value| json!({ "sequenceNumber": seq });
     for (change, status, part) in [
-        (old.clone(), 0, "recognised by its handle"),
+        (old.clone(), 0, "identified by their handles"),
         (json!({"ip": format!("{IP}/32")}), 0, "1 would be released"),
         (json!({"ip": null}), 0, "1 would be released"),
         (json!({"ip": "10.48.25"}), 2, "is not an address"),
-        (json!({"inUse": true}), 0, "nothing is listed as leaked"),
+        (
+            json!({"inUse": true}),
+            0,
+            "no address or handle is listed as leaked",
+        ),
         (other, 2, "allocated again"),
         (rounded((SEQ - 1).into()), 2, "allocated again"),
         (
@@ -181,7 +185,7 @@ async fn accounts_for_every_entry_of_a_report(lab: &Lab) {
     let parts = ["ipamhandle/h refused the report has no revision", "1 would"];
     expect(lab, &dry_run(name(&ids)), 2, &parts);
     let both = format!("{} {}", name(&ids), name(&file));
-    let parts = ["addresses on which the reports differ", "1 would be"];
+    let parts = ["addresses on which the reports disagree", "1 would be"];
     expect(lab, &dry_run(&both), 0, &parts);
     let in_use = json!({"ip": "10.48.7.0", "sequenceNumber": null,
         "handle": whole["allocations"]["10.48.7.0"][0]["handle"]});
@@ -280,7 +284,7 @@ async fn commands_use_v3_after_a_migration_and_never_unlock_v1() {
     let stuck = "stuck --now 2099-01-01T00:00:00Z";
     let text = expect(&old, stuck, 2, &["datastoremigrations"]);
     assert!(!text.contains("ipamctl unlock"), "{text}");
-    let warned = ["is unlocked", "is not from ipamctl"];
+    let warned = ["is unlocked", "ipamctl did not lock"];
     expect(&old, &format!("unlock {v3}"), 0, &warned);
 
     let (text, in_v1) = old.released(&["release --yes 10.48.7.10 10.48.7.0"]).await;
@@ -298,7 +302,7 @@ async fn commands_use_v3_after_a_migration_and_never_unlock_v1() {
         expect(&old, &format!("{command} {v1}"), 1, &["locked on purpose"]);
     }
     refused_with_variable(&old, ApiGroup::V1, writes[2], "locked on purpose");
-    let text = expect(&old, &format!("{stuck} {v1}"), 2, &["locked on purpose"]);
+    let text = expect(&old, &format!("{stuck} {v1}"), 2, &["deliberately leaves"]);
     assert!(!text.contains("ipamctl unlock"), "{text}");
 
     // Without a cluster information in v3, the lock of v1 is an ordinary one.
@@ -371,10 +375,13 @@ fn options_of_calicoctl_are_answered_with_their_replacements() {
     std::fs::write(file.path(), text).expect("written");
     for (args, replacement) in [
         (&["check", "-o", "report.json"][..], "--report"),
-        (&["show", "--config", "calicoctl.cfg"], "name the cluster"),
+        (
+            &["show", "--config", "calicoctl.cfg"],
+            "the cluster with --kubeconfig",
+        ),
         (
             &["check", "--from", GROUPS[0], "--config", name(&file)],
-            "name the cluster",
+            "the cluster with --kubeconfig",
         ),
     ] {
         let (_, err, code) = run(args);

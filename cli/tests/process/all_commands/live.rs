@@ -27,7 +27,7 @@ use crate::support::shell::{
 /// Returns what `check` has said of a dump, which does not show that no operator is installed.
 /// The server has created its pods after the time of the check, so none has waited for long.
 fn as_on_a_cluster(text: &str) -> String {
-    let waiting = " Also, 1 pod waits for an address: run `ipamctl doctor`.";
+    let waiting = " Also, 1 pod is waiting for an IP address. Run `ipamctl doctor`.";
     let text = without_files(text).replace(waiting, "");
     text.replace(Fate::UnknownOperator.reason(), Fate::NoOperator.reason())
 }
@@ -131,7 +131,7 @@ async fn releases_from_reports(lab: &Lab) {
         "{text}"
     );
     lab.session(&["lock --reason maintenance"]);
-    refused(release(&[&first], "--force"), "stale").await;
+    refused(release(&[&first], "--force"), "out of date").await;
 
     // Only one report must be current.
     let second = tempfile::NamedTempFile::new().expect("a file");

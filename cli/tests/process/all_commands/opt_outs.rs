@@ -92,7 +92,7 @@ async fn needs_force_for_invalid_opt_outs(lab: &Lab) {
     let release = "release --yes 10.48.46.139 10.48.46.144";
     for command in [release, "repair --yes --wait 0s"] {
         let (text, gone) = lab.released(&[command]).await;
-        let why = "are invalid: config.yaml of ConfigMap ops/gc: optOut.namespaces: \"Batch\"";
+        let why = "are invalid in config.yaml of ConfigMap ops/gc (optOut.namespaces: \"Batch\"";
         assert!(
             gone.is_empty() && text.contains(why) && text.contains("[exit status 1]"),
             "{text}"
@@ -165,18 +165,18 @@ async fn works_with_the_permissions_of_the_operator(lab: &Lab) {
 
     let ips = ["10.48.46.141", "10.48.39.203"];
     let (gone, err) = release(&ips, None).await;
-    let why = "cannot be read: config.yaml of ConfigMap ops/gc: forbidden";
+    let why = "cannot be read from config.yaml of ConfigMap ops/gc (forbidden";
     assert!(gone.is_empty() && err.contains(why), "{err}");
     let (gone, err) = release(&ips, Some("gc-0")).await;
-    let note = "note: listing Services is forbidden, so the addresses of load balancers are not \
-                judged\n";
+    let note =
+        "note: listing Services is forbidden, so load balancer addresses are not evaluated\n";
     assert_eq!((gone, err), (vec![ips[1].into()], note.into()));
 
     // No operator can be seen, so the permissions of earlier versions suffice.
     remove(&client, "/api/v1/namespaces/ops/pods/gc-0").await;
     let (gone, err) = release(&["10.48.39.204"], None).await;
     assert_eq!(gone, ["10.48.39.204"], "{err}");
-    assert!(err.contains("permission to list Deployments"), "{err}");
+    assert!(err.contains("not allowed to list Deployments"), "{err}");
 }
 
 async fn collects_keys_without_effect(lab: &Lab) {
@@ -200,7 +200,7 @@ async fn collects_keys_without_effect(lab: &Lab) {
     assert!(!dump.contains("private"));
     for text in texts {
         assert!(
-            text.contains("has the annotation ipam-operator/donotrelease, without effect")
+            text.contains("has the annotation ipam-operator/donotrelease, but this has no effect")
                 && text.contains("pool tunnels has the label ipam-operator/do-not-release,"),
             "{text}"
         );

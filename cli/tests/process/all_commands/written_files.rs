@@ -51,11 +51,11 @@ fn unused(items: &[Value], more: &[&str]) -> (BTreeSet<String>, String) {
 fn a_report_of_a_partial_dump_lists_no_address_as_unused() {
     let (whole, notes) = unused(&example(), &[]);
     assert!(whole.contains("10.48.7.10") && !whole.contains("10.48.7.0"));
-    let only = "note: if an operator has configured opt-outs, name its configuration with --config, \
-                or the report lists their leaks as unused\n";
+    let only = "note: if the operator's configuration has opt-outs, specify it with --config. \
+                Otherwise, the report lists the leaks that they protect as unused\n";
     let assumed = notes.strip_prefix(only).unwrap_or_default();
     assert!(
-        assumed.starts_with("warning: the report assumes the deletion of 1 node"),
+        assumed.starts_with("warning: the report treats 1 node missing from the dump as deleted"),
         "{notes}"
     );
     let is_handle = |name: &String| name.contains("k8s");
@@ -74,8 +74,9 @@ fn a_report_of_a_partial_dump_lists_no_address_as_unused() {
     ] {
         let (listed, notes) = unused(&without(kind, namespace), &[]);
         assert_eq!(listed, handles, "{kind}");
-        let warning =
-            format!("every address as in use, because the dump may lack objects of kind {kind}:");
+        let warning = format!(
+            "every address as in use, because the dump may be missing objects of kind {kind}."
+        );
         assert!(notes.contains(&warning), "{notes}");
     }
     let (listed, notes) = unused(&without("Pod", Some("batch")), &["--complete", "Pod"]);

@@ -172,8 +172,8 @@ fn agrees_with_the_full_read(kubeconfig: &str, commands: &[&str], is_narrow: boo
         );
         // A narrow read lists no Events, and says so.
         let out = out.replace(
-            "but it is unknown what the Events report",
-            "and no Event reports a failed sandbox",
+            ". No Events are available, so the cause is unknown",
+            ", and no Event reports a failed sandbox",
         );
         assert_eq!(
             (out.replace(" that was read", ""), code, false),

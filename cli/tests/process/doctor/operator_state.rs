@@ -231,7 +231,7 @@ async fn a_leader_that_renews_its_lease_does_not_count_as_stopped() {
 async fn a_setting_that_waits_is_named_with_the_restart() {
     let lab = with_leader().await;
     let waits = json!({"type": "ConfigNeedsRestart", "status": "True", "reason": "NotGood",
-        "message": "the change of log.tenancies takes effect only after a restart"});
+        "message": "the change to log.tenancies takes effect only after a restart"});
     let status = json!({"mode": "enforce", "leader": true, "conditions": [waits]});
     let port = kubelet::start("ops/leader", "/status", status.to_string()).await;
     use_kubelet(&lab, port).await;

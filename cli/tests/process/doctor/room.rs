@@ -182,8 +182,8 @@ fn the_first_three_unused_pools_are_named() {
     }
     let reason = cluster.waits(2, "pool-full");
     reason
-        .mentions(&["pool a", "pool q", "pool r"])
-        .omits(&["pool z"])
+        .mentions(&["Pool a", "Pool q", "Pool r"])
+        .omits(&["Pool z"])
         .worded(&wording);
 }
 

@@ -110,7 +110,7 @@ async fn current_and_previous_logs_are_read_and_the_next_marker_is_awaited() {
     let (stdout, _, code) = ask(30, &[]);
     let (word, reason) = answer(&stdout);
     assert_eq!((word.as_str(), code), ("unknown", Some(2)));
-    assert!(reason.contains("as after a rotation"), "{reason}");
+    assert!(reason.contains("due to log rotation"), "{reason}");
 
     create_namespace(&client, "tenant").await;
     create_operator(&plane, "tenant", "imitation").await;

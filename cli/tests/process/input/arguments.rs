@@ -92,7 +92,7 @@ fn a_refused_argument_gets_an_example() {
         ("split 4 --cidr 10/8", "such as 10.0.0.0/16"),
         (
             "release 10.0.0.1,10.0.0.0/24",
-            "10.0.0.0/24; give one address",
+            "10.0.0.0/24. Specify a single address",
         ),
         ("release ,", "such as 10.0.0.1"),
         ("show --watch 5s", "--watch=5s"),

@@ -105,7 +105,7 @@ fn a_dump_of_one_node_shows_its_leaks_and_those_of_nodes_said_to_be_deleted() {
 #[test]
 fn a_report_warns_if_it_takes_a_few_absent_nodes_for_deleted() {
     let cluster = selected(nodes(3), &["n0", "n1"], &["n0", "n1"]);
-    let warning = "the report assumes the deletion of 1 node";
+    let warning = "the report treats 1 node missing from the dump as deleted";
     let found = checked(&cluster, &[]);
     assert_eq!(found.leaked, ["10.0.2.0", "10.0.2.1"]);
     assert!(found.notes.contains(warning), "{}", found.notes);
@@ -231,7 +231,7 @@ fn an_error_without_a_kind_spares_the_kinds_that_have_a_whole_file() {
     assert_eq!((line, status), last_line("check", Path::new(GROUPS[0])));
     let (line, _) = check_bundle(&diags("case", "more/pods.yaml", UNREACHABLE));
     assert!(
-        line.contains("kind Pod, which the dump may lack. Also"),
+        line.contains("kind Pod, which may be missing from the dump. Also"),
         "{line}"
     );
     // A file with a longer name may be one of several parts.
@@ -241,7 +241,7 @@ fn an_error_without_a_kind_spares_the_kinds_that_have_a_whole_file() {
     }
     let (line, _) = check_bundle(&parts);
     assert!(
-        line.contains("kind Pod, which the dump may lack. Also"),
+        line.contains("kind Pod, which may be missing from the dump. Also"),
         "{line}"
     );
 }
@@ -257,9 +257,13 @@ async fn a_cluster_that_lists_no_pod_is_not_called_clean() {
         let mut args: Vec<&str> = command.split(' ').collect();
         args.extend(["--kubeconfig", &lab.kubeconfig]);
         let (out, err, status) = run(&args);
-        let want = "what depends on objects of kind Pod, of which the cluster lists none.\n";
+        let want =
+            "anything that depends on objects of kind Pod, because the cluster returned none.\n";
         assert!(out.ends_with(want), "{command}: {out}{err}");
-        assert!(err.contains("the cluster lists no pod"), "{command}: {err}");
+        assert!(
+            err.contains("the API server returned no pods"),
+            "{command}: {err}"
+        );
         assert_eq!(status, Some(0), "{command}");
     }
 }

@@ -1,7 +1,7 @@
 //! Runs the commands of the runbooks, each in the situation that its alert reports, and compares
 //! the output with the document. What `doctor` and `status` say of the operator in these situations
-//! is in a golden file. The examples of the reference of commands follow, and then those of
-//! `docs/ipamctl.md`, which change the cluster.
+//! is in a golden file. The examples in `docs/ipamctl.md` run last, because they change the
+//! cluster.
 //!
 //! The API server has the objects of an example cluster. Pods of it stand for the replicas of
 //! the operator: the API server forwards their ports to the state of a simulated operator.
@@ -393,7 +393,7 @@ impl Example {
         assert_ne!(done.status.code(), Some(1), "{command} fails: {text}");
         // `check` mentions the pod only once it is a minute old.
         let text = text.replace(
-            " Also, 1 pod waits for an address: run `ipamctl doctor`.",
+            " Also, 1 pod is waiting for an IP address. Run `ipamctl doctor`.",
             "",
         );
         with_fixed_time(&String::from_iter(
@@ -479,11 +479,7 @@ async fn documents_show_what_their_commands_print() {
     let example = Example::start().await;
     let situations = operator_in_each_situation(&example).await;
     let mut made = vec![("cli/tests/golden/live/alerts.txt", situations)];
-    for path in [
-        "docs/runbooks.md",
-        "docs/reference/commands.md",
-        "docs/ipamctl.md",
-    ] {
+    for path in ["docs/runbooks.md", "docs/ipamctl.md"] {
         made.push((path, with_current_output(&example, path).await));
     }
     golden(made);

@@ -65,7 +65,7 @@ async fn filters_select_the_leaks_and_each_release_leaves_an_event() {
     let lab = lab(leaky()).await;
     for (options, want) in [
         ("--all-leaked --dry-run", "5 would be released"),
-        ("--all-leaked", "confirm the command with --yes"),
+        ("--all-leaked", "Add --yes to confirm"),
         ("--all-leaked --yes --node typo", "node typo was not found"),
         ("--all-leaked -n default", "no leaked address"),
         ("--all-leaked --kind vm-gone", "no leaked address"),
@@ -204,7 +204,9 @@ async fn a_refused_event_is_one_note() {
     let kubeconfig = serve(Router::new().fallback(without_events), &mut tasks).await;
     let text = session(&[ALL], &["--kubeconfig", name(&kubeconfig)], None);
     assert_eq!(allocated(&lab).await, ["10.2.0.0"], "{text}");
-    let notes = text.lines().filter(|line| line.contains("not recorded"));
+    let notes = text
+        .lines()
+        .filter(|line| line.contains("could not record"));
     assert!(
         matches!(Vec::from_iter(notes)[..], [note] if note.contains("events are forbidden")),
         "{text}"
@@ -226,7 +228,7 @@ async fn addresses_that_cannot_be_judged_are_no_clean_result() {
         let (text, gone) = lab
             .released(&[&format!("release --all-leaked {options}")])
             .await;
-        let want = format!("Not judged: {addresses} with an uncertain owner.");
+        let want = format!("Not evaluated: {addresses} with an uncertain owner.");
         assert!(gone.is_empty() && text.contains(&want), "{text}");
         assert!(text.contains("[exit status 2]"), "{text}");
     }

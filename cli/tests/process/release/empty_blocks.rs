@@ -89,7 +89,7 @@ async fn only_blocks_that_nothing_keeps_are_released() {
     };
     let before = in_legacy(&lab, "ipamblocks").await;
     for (options, want) in [
-        ("", "confirm the command with --yes"),
+        ("", "Add --yes to confirm"),
         ("--dry-run", "Dry run: 2 would be released"),
         (
             "--dry-run -o json",
@@ -193,7 +193,7 @@ fn explain_says_what_keeps_an_empty_block_or_how_to_release_it() {
     for (node, want) in [
         (
             "free",
-            "1 block is empty; unless an operator releases such blocks, run: `ipamctl release --empty-blocks`",
+            "1 block is empty; if no operator releases empty blocks, run: `ipamctl release --empty-blocks`",
         ),
         ("reported", "10.1.0.40/29, because a pod or node uses"),
         ("cooling", "10.1.0.80/29, because a released address"),

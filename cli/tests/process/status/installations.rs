@@ -164,7 +164,10 @@ async fn a_pod_of_another_namespace_neither_advises_nor_hides_the_operator() {
     );
 
     for (command, part) in [
-        (&["explain", "10.48.7.10"][..], "are really gone"),
+        (
+            &["explain", "10.48.7.10"][..],
+            "the pods that owned these addresses no longer exist",
+        ),
         (
             &["doctor", "-o", "wide"],
             "In namespace ops, the operator's circuit breaker",
@@ -175,7 +178,7 @@ async fn a_pod_of_another_namespace_neither_advises_nor_hides_the_operator() {
         ),
         (
             &["explain", "10.48.7.10"],
-            "namespace ops, not automatically: the operator's circuit",
+            "namespace ops, not automatically, because the operator's circuit",
         ),
     ] {
         let text = words(&ipamctl(&lab, command).0);

@@ -161,9 +161,9 @@ pub fn words(text: &str) -> String {
     text.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
-pub const NOTE: &str = "note: not read without --full";
+pub const NOTE: &str = "note: only the related objects were read";
 
-const OF_THE_PRESENT: &str = "warning: this is the present state";
+const OF_THE_PRESENT: &str = "this output shows the current state";
 
 /// Removes the notes that only the read of a cluster prints from a session.
 pub fn without_narrow_notes(session: &str) -> String {

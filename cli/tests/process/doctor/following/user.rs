@@ -6,7 +6,7 @@ use ipam_tests::terminal::{COLUMNS, Terminal, command_lines};
 use serde_json::{Value, json};
 
 use crate::support::diagnosed::Diagnosed;
-use crate::support::shell::repo;
+use crate::support::shell::{repo, words};
 
 /// The name of the pool of each incident.
 pub const POOL: &str = "default-ipv4";
@@ -79,14 +79,14 @@ impl User {
 
     /// Fills in the runbook's template, if the screen refers to it.
     fn pool_from_runbook(screen: &str) -> Option<String> {
-        let unfolded = screen.replace('\n', " ");
+        let unfolded = words(screen).replace(" set to ", " ");
         let words = Vec::from_iter(
             unfolded
                 .split_once("#restoring-a-pool")?
                 .0
                 .split_whitespace(),
         );
-        // The step has each setting directly before its value.
+        // Without "set to", the step has each setting directly before its value.
         let after = |key| {
             let at = words.iter().rposition(|word| *word == key).expect(key);
             words[at + 1].trim_matches([',', '.', '`'])

@@ -139,6 +139,7 @@ fn every_runbook_that_a_program_links_exists() {
             .filter(|rest| !rest.starts_with('{'))
         {
             let anchor = rest.split(['"', ' ', ')']).next().unwrap_or_default();
+            let anchor = anchor.trim_end_matches('.');
             assert!(
                 anchors.contains(&format!("#-{anchor}\n")),
                 "{}: {anchor}",
