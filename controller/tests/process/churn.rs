@@ -146,7 +146,7 @@ fn repeat(times: usize, command: impl Fn() -> String) {
     let mut has_met_change = false;
     for run in 1..=RUNS {
         let notes = command();
-        let count = notes.matches("a second read did not confirm").count();
+        let count = notes.matches("could not be confirmed by reading").count();
         assert!(count <= 1 && notes.lines().count() == count, "{notes}");
         has_met_change |= count == 1;
         if has_met_change && run >= times {

@@ -135,12 +135,12 @@ fn simulation_warns_of_opt_outs_without_effect() {
         (
             "",
             "labels: {ipam-operator/do-not-release: 'true'}",
-            "namespace shop has the label ipam-operator/do-not-release, without effect",
+            "namespace shop has the label ipam-operator/do-not-release, but this has no effect",
         ),
         (
             "",
             "annotations: {ipam-operator/donotrelease: 'true'}",
-            "namespace shop has the annotation ipam-operator/donotrelease, without effect",
+            "namespace shop has the annotation ipam-operator/donotrelease, but this has no effect",
         ),
     ] {
         let (released, err) = simulate(format!("{HEAD}{body}"), shop);

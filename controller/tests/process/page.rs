@@ -130,7 +130,7 @@ fn status_page_links_to_every_page() {
         "batch/leaked-2",
         "due in ",
         "free addresses after cooldown",
-        "Simulation: no cluster is changed",
+        "This is a simulation. No cluster is changed.",
         "<span class=\"soft\">examples/leaky-cluster.yaml</span>",
         "The simulation has released 3 addresses",
         "ipamctl doctor --from=examples/leaky-cluster.yaml",
@@ -220,7 +220,7 @@ fn status_page_sorts_searches_and_explains() {
         assert!(found.contains(part), "{q}: {found}");
     }
     let (_, node) = page(&admin, "/blocks?node=node-c");
-    assert!(node.contains("Addresses of the node") && node.contains("10.48.7.0<"));
+    assert!(node.contains("Addresses on this node") && node.contains("10.48.7.0<"));
     let (head, error) = page(&admin, "/explain");
     assert!(
         head.contains("400") && error.contains("<h1>") && error.contains("/explain?ip="),
@@ -333,9 +333,9 @@ fn pools_show_how_many_nodes_are_low_on_room() {
     let script = "blocks-per-node 1\npool p 10.0.0.0/24\nnode a\nnode b\nnode c\n\
                   block 10.0.0.0/32 a .0=g:ns/x@a\nblock 10.0.0.4/30 b\nstep";
     let page = overview_after(script, &PassSummary::default());
-    let cell = r#"<span class="full">2</span><div class="soft">1 without room</div>"#;
+    let cell = r#"<span class="full">2</span><div class="soft">1 with none left</div>"#;
     assert!(
-        page.contains("Nodes low on room") && page.contains(cell),
+        page.contains("Nodes low on addresses") && page.contains(cell),
         "{page}"
     );
 }

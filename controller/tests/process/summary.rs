@@ -56,8 +56,11 @@ fn simulate(dump: &NamedTempFile, flags: &str) -> String {
 
 /// Returns the flags that a text suggests.
 fn advice(text: &str) -> String {
-    let flags = text.lines().filter_map(|line| line.split_once(" try "));
-    Vec::from_iter(flags.map(|(_, flags)| flags)).join(" ")
+    let flags = text.lines().filter_map(|line| {
+        let mut starts = ["(try ", "without the circuit breaker, use "].into_iter();
+        starts.find_map(|start| line.split_once(start))
+    });
+    Vec::from_iter(flags.map(|(_, flags)| flags.trim_end_matches(')'))).join(" ")
 }
 
 fn released(text: &str) -> Vec<Ipv4Addr> {
@@ -87,11 +90,11 @@ fn the_summary_names_the_circuit_breaker() {
         "Leaked:        120 of 121 allocated addresses\n",
         "Released:      0 leaked addresses\n",
         "Kept:          120 leaked addresses: the circuit breaker is engaged\n",
-        "120 of 121 addresses of pods and VMs would be released, and brake.maxShare is 0.5.\n",
+        "120 of 121 pod and VM addresses would be released, which exceeds brake.maxShare (0.5).\n",
     ] {
         assert!(text.contains(line), "no {line}{text}");
     }
-    assert!(!text.contains("further actions are due"), "{text}");
+    assert!(!text.contains("More actions are due"), "{text}");
     assert_all_leaks_are_released(&simulate(&dump, &advice(&text)));
 }
 
@@ -102,7 +105,7 @@ fn audit_mode_foresees_the_circuit_breaker() {
     for line in [
         "  would hold back 10.0.0.120 ",
         "Would release: 0 leaked addresses\n",
-        "Kept:          120 leaked addresses: audit mode only reports",
+        "Kept:          120 leaked addresses: audit mode does not release addresses",
         "In enforce mode, the circuit breaker would hold back 120 releases.\n",
     ] {
         assert!(text.contains(line), "no {line}{text}");
@@ -124,7 +127,7 @@ fn text_and_json_say_what_the_circuit_breaker_holds_and_what_to_do() {
     let leaks = Vec::from_iter((1..ALLOCATED).map(|last| format!("10.0.0.{last}")));
     for mode in ["--mode enforce", "--mode audit"] {
         let text = simulate(&dump, mode);
-        assert!(text.contains("Check first that the pods"), "{text}");
+        assert!(text.contains("First make sure that the pods"), "{text}");
         assert!(text.ends_with(" ipamctl release --all-leaked\n"), "{text}");
 
         let document = json(mode);

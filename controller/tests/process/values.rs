@@ -421,7 +421,7 @@ async fn api_server_accepts_the_installed_chart() {
     let without = plane.helm(&dry);
     assert!(
         !without.contains("kind: ServiceMonitor")
-            && without.contains("ServiceMonitor is not installed"),
+            && without.contains("The ServiceMonitor was not created"),
         "{without}"
     );
     let client = plane.client().await;
@@ -430,7 +430,7 @@ async fn api_server_accepts_the_installed_chart() {
     assert!(
         with.contains("kind: ServiceMonitor")
             && with.contains("kind: PrometheusRule")
-            && !with.contains("is not installed"),
+            && !with.contains("was not created"),
         "{with}"
     );
     // The server validates fields only when it stores an object, so the chart is installed, too.

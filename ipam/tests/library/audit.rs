@@ -479,7 +479,7 @@ fn plain(store: &MemStore) -> BTreeSet<Compared> {
         let seen = Some(row.revision.clone());
         if truth.is_empty() {
             let message = format!(
-                "refers to {}, but no block has an address of this handle",
+                "refers to {}, but no address is allocated to this handle",
                 text(&row.value.blocks)
             );
             found.insert((FindingKind::HandleOrphan, name, message, seen, blocks));
@@ -504,7 +504,7 @@ fn plain(store: &MemStore) -> BTreeSet<Compared> {
     }
     for (handle, blocks) in held {
         let message = format!(
-            "does not exist, although {} has addresses of this handle",
+            "does not exist, although addresses in {} are allocated to it",
             text(&blocks)
         );
         found.insert((

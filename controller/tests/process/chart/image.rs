@@ -6,7 +6,7 @@ use super::releases::{Installation, released_chart};
 use super::*;
 use crate::repo;
 
-const WARNING: &str = "probably has another version of the program";
+const WARNING: &str = "probably contains a different version of the operator";
 
 impl Installation<'_> {
     async fn image(&self) -> Value {

@@ -63,7 +63,7 @@ async fn upgrades_from_251a9ad_keep_enforce_mode_until_a_mode_is_set() {
     ] {
         let notes = installation.upgrade(CHART, flags);
         assert_eq!(installation.mode().await, "enforce", "{flags:?}");
-        assert!(notes.contains("has kept this mode from release"), "{notes}");
+        assert!(notes.contains("This mode was carried over"), "{notes}");
     }
     for values in ["config.mode=audit", "config.mode=null", "config=null"] {
         installation.upgrade(CHART, &[reset, "--set", values]);

@@ -88,9 +88,11 @@ async fn status_names_a_setting_that_waits_for_a_restart() {
         let mut status = std::process::Command::new(&ipamctl);
         let done = status.args(["status", "--address", admin]).output();
         let text = String::from_utf8(done.expect("runs").stdout).expect("text");
-        let has_passed = text.contains("finished its last pass");
-        has_passed
-            .then(|| text.contains("ConfigNeedsRestart is True") && text.contains("log.tenancies"))
+        let has_passed = text.contains("finished its last reconciliation");
+        let is_condition = |line: &str| {
+            line.contains("Condition ConfigNeedsRestart on ") && line.contains(" has been True ")
+        };
+        has_passed.then(|| text.lines().any(is_condition) && text.contains("log.tenancies"))
     };
     let tenancies = ["--set", "config.log.tenancies=true"];
     for (values, waits) in [

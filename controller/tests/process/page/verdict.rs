@@ -155,7 +155,10 @@ fn addresses_count_as_in_use_also_without_their_pool() {
 #[test]
 fn a_cache_that_lacks_objects_gives_no_verdict() {
     let verdict = verdict_after(&format!("{HEALTHY}audit\nwatch lost\nstep"));
-    assert_has(&verdict, &["No verdict", "<code>ipamctl doctor</code>"]);
+    assert_has(
+        &verdict,
+        &["IPAM health is unknown", "<code>ipamctl doctor</code>"],
+    );
 }
 
 #[test]

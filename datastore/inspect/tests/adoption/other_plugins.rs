@@ -47,8 +47,9 @@ fn a_pod_on_a_node_without_calico_is_refused_until_its_address_is_reserved() {
     assert_eq!(
         Vec::from_iter(steps.iter().map(|step| step.clause(&Target::default()))),
         [
-            "reserve 10.0.0.17, with the command that this prints. This protects pods that bypass \
-             IPAM, which a restart does not: `ipamctl simulate --reserve 10.0.0.17/32`"
+            "reserve 10.0.0.17. This command only checks the range and prints the steps. Creating \
+             the reservation protects the addresses of pods that bypass IPAM. Restarting those \
+             pods would not help. Command: `ipamctl simulate --reserve 10.0.0.17/32`"
         ]
     );
     cluster.lab.reserve("r", &["10.0.0.17"]);

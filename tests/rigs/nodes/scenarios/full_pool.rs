@@ -20,7 +20,8 @@ pub async fn of_leaks(cluster: &Cluster) {
     assert!(cluster.are_allocated(&leaks).await, "the DELs are lost");
 
     let doctor = cluster.terminal.run("ipamctl doctor").await;
-    let names_the_cause = doctor.says("3 pods cannot start") && doctor.says("6 leaks");
+    let names_the_cause =
+        doctor.says("3 pods cannot start") && doctor.says("the 6 leaked addresses");
     cluster.expect(
         doctor.status == 2 && names_the_cause,
         "doctor does not name the waiting pods and the leaks",
@@ -57,7 +58,7 @@ pub async fn of_pods(cluster: &Cluster) {
 
     let doctor = cluster.terminal.run("ipamctl doctor").await;
     cluster.expect(
-        doctor.says("1 problem needs you") && doctor.says("2 pods cannot start"),
+        doctor.says("1 problem requires manual action") && doctor.says("2 pods cannot start"),
         "doctor does not show the operator's pods as a part of the shortage",
     );
     let names_the_way_out = doctor.says(HOST_NETWORK);

@@ -110,7 +110,7 @@ pub async fn leader_stops(cluster: &Cluster) {
     for command in [&explain, "ipamctl doctor -o wide"] {
         let screen = cluster.terminal.run(command).await;
         let fault = format!("`{command}` says that the leader does not work");
-        cluster.expect(!screen.says("does not work"), &fault);
+        cluster.expect(!screen.says("not working"), &fault);
     }
     cluster.until_released(&first).await;
 

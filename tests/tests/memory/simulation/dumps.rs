@@ -569,7 +569,7 @@ fn an_address_in_an_undecodable_block_is_unknown() {
     for (ip, why) in [
         (
             "10.0.0.4",
-            "the block has not allocated the address, or the address is in its cooldown",
+            "the address is unallocated in its block, or is in cooldown",
         ),
         ("10.1.0.0", "no block contains the address"),
     ] {
