@@ -269,8 +269,8 @@ impl<'a> Forecast<'a> {
     /// Returns what a person must make sure of before overriding the circuit breaker.
     fn breaker_condition(&self, counted: Counted) -> String {
         format!(
-            "the pods that owned these addresses no longer exist. If etcd was restored, do not \
-             release the addresses, because those pods may still be running. {}",
+            "the pods that owned these addresses no longer exist. After an etcd restore, a pod can \
+             be missing from the API but still running. {}",
             capitalized(&why_breaker_holds(counted, self.operator))
         )
     }

@@ -21,7 +21,7 @@ use crate::user::user_name;
 While the datastore is locked, Felix stops on every node, so network policy and route changes are \
 not applied. Pods that need an address cannot start, and pods cannot be deleted. A calico-node \
 that starts can still claim a block and a tunnel address. Keep the lock brief, and run `ipamctl \
-doctor` before you unlock.")]
+doctor` before you unlock, because a new pod can get any address that is in use but not allocated.")]
 pub struct LockArgs {
     /// Reason for the lock, shown to other users.
     #[arg(long, value_name = "TEXT", default_value = "no reason given")]

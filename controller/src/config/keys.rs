@@ -193,8 +193,8 @@ keys! {
     "log.format" ValueKind::OneOf(&["text", "json"]), "text", restart, Some("log-format"),
         "Log format.";
     "log.tenancies" ValueKind::Flag, "false", restart, Some("log-tenancies"),
-        "Log the owner of each allocation that ends, for `ipamctl history`. Applies to every \
-         replica, mode and log level. Ignored with --load.";
+        "Log the owner of each allocation that ends, for `ipamctl history ADDRESS`. Applies to \
+         every replica, mode and log level. Ignored with --load.";
     "server.listen" ValueKind::Endpoint(false), "127.0.0.1:9094", restart, Some("listen"),
         "Listen address for metrics and health probes.";
     "server.adminListen" ValueKind::Endpoint(true), "127.0.0.1:9095", restart, Some("admin-listen"),

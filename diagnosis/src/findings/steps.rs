@@ -175,7 +175,7 @@ impl Remedies<'_> {
             _ => text.into(),
         };
         Step::run(text, changes::repair()).with_effect(
-            "command waits 15 minutes to confirm the findings before it changes anything",
+            "takes 15 minutes, because `repair` confirms the findings before changing anything",
         )
     }
 

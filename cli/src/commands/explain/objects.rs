@@ -220,7 +220,7 @@ fn empty_blocks_text(loaded: &Loaded, node: &str, named: &Target, screen: &Scree
     if let count @ 1.. = blocks.releasable().count() {
         let are = quantity(count, "block is", "blocks are");
         let step = Step::run(
-            "if no operator releases empty blocks, run",
+            "if no operator releases empty blocks, release them manually",
             changes::release_empty_blocks(),
         );
         let remedy = format!(

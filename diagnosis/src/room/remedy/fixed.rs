@@ -244,7 +244,7 @@ fn for_error(facts: &Facts<'_>, error: Option<&Error>) -> Step {
             edit_pool(facts, pool, "correct the selector")
         }
         Some(Error::InvalidConfig(_)) => Step::run(
-            "review the IPAM configuration, then correct it with `ipamctl configure`",
+            "review the IPAM configuration, then correct it with the `configure` command",
             Command::ipamctl("show --configuration"),
         ),
         _ => Step::run(

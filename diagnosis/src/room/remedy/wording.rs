@@ -88,8 +88,8 @@ pub(super) fn ask_for_whole_dump(count: usize) -> Step {
     let addresses = quantity(count, "address has", "addresses have");
     let text = format!("check for leaks, because {addresses} no matching pod in the dump");
     Step::run(text, Command::ipamctl("doctor --complete Pod")).after_checking(
-        "the dump contains every pod in the cluster. If it does not, run `ipamctl doctor` \
-         against the cluster instead",
+        "the dump contains every pod in the cluster. If it does not, check the cluster itself \
+         instead of the dump",
     )
 }
 
