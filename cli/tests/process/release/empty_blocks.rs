@@ -193,7 +193,8 @@ fn explain_says_what_keeps_an_empty_block_or_how_to_release_it() {
     for (node, want) in [
         (
             "free",
-            "1 block is empty; if no operator releases empty blocks, run: `ipamctl release --empty-blocks`",
+            "1 block is empty; if no operator releases empty blocks, release them manually: \
+             `ipamctl release --empty-blocks`",
         ),
         ("reported", "10.1.0.40/29, because a pod or node uses"),
         ("cooling", "10.1.0.80/29, because a released address"),
