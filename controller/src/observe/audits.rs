@@ -73,7 +73,10 @@ impl Observer {
             counts.push(format!("{} {}", found.len(), kind.name()));
         }
         if !counts.is_empty() {
-            let text = format!("The audit found inconsistencies: {}", counts.join(", "));
+            let text = format!(
+                "The consistency check found problems: {}",
+                counts.join(", ")
+            );
             self.events
                 .say(Regarding::Own, EventReason::InconsistencyFound, true, text);
         }

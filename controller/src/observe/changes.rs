@@ -30,9 +30,9 @@ const CLEANS_UP_NODES: &str = "calico-kube-controllers has no leak grace period,
 
 /// Consequence of an inherited leak grace period of 0, and the remedy.
 const RECLAIMING_DISABLED: &str = "leaked addresses are released only on deleted nodes, because \
-    the operator inherits a leak grace period of 0 from Calico's KubeControllersConfiguration; \
-    set gc.leakGracePeriod in the operator's configuration to 15m to release the others too, or \
-    to 0s to keep them";
+    the operator inherits a leak grace period of 0 from Calico's KubeControllersConfiguration. \
+    To release leaks on all nodes, set gc.leakGracePeriod to 15m in the operator's configuration. \
+    To keep the current behavior, set it to 0s";
 
 /// The status that a condition is to have, and its message.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -79,7 +79,10 @@ impl Observer {
         set(ConditionType::ClockInStep, clocks.status, clocks.message);
         let empty = empty_kinds(state.view.cache.empty_kinds());
         set(ConditionType::EmptyKind, empty.status, empty.message);
-        let forbidden: Vec<String> = self.counters.forbidden.values().cloned().collect();
+        let denied = self.counters.forbidden.iter();
+        let forbidden: Vec<String> = denied
+            .map(|(action, failure)| denial_message(action.as_str(), failure))
+            .collect();
         set(
             ConditionType::WritesPermitted,
             forbidden.is_empty(),
@@ -182,7 +185,8 @@ impl Observer {
                 Regarding::Own,
                 EventReason::MassDeparture,
                 true,
-                "Many nodes disappeared at once: their addresses wait for the leak grace period",
+                "Many nodes were deleted recently, so their addresses are released only after the \
+                 leak grace period",
             );
         }
     }
@@ -200,13 +204,6 @@ impl Observer {
             "calico-kube-controllers is configured to release leaked addresses, which is expected \
              while the operator is in audit mode"
         };
-        let event_text = if enforces {
-            "Calico's kube-controllers is configured to release leaked addresses as well, \
-             with less strict rules; to switch this off, see docs/migration.md"
-        } else {
-            "Calico's kube-controllers is configured to release leaked addresses, as it should be \
-             while the operator is in audit mode"
-        };
         let has_changed = self.conditions.set(
             ConditionType::OtherCollectorActive,
             is_collecting,
@@ -222,7 +219,7 @@ impl Observer {
                 Regarding::Controllers,
                 EventReason::OtherCollectorActive,
                 enforces,
-                event_text,
+                message,
             );
         }
     }
@@ -333,6 +330,15 @@ impl Observer {
             _ => {}
         }
     }
+}
+
+/// Describes a forbidden action for the condition `WritesPermitted`. `failure` is the text for the
+/// log. If it quotes the API server's response, only the response is kept.
+fn denial_message(action: &str, failure: &str) -> String {
+    let response = failure
+        .split_once("forbidden by the datastore: ")
+        .map_or(failure, |(_, response)| response);
+    format!("the operator lacks a permission for its `{action}` action ({response})")
 }
 
 /// Returns the message of the condition `Paused`.

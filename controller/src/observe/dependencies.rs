@@ -60,12 +60,12 @@ impl Dependencies {
             .collect();
         let text = |(d, silence): &(Dependency, Duration)| {
             let what = if d.needs_success() {
-                "successful request"
+                "had no successful request"
             } else {
-                "response"
+                "not responded"
             };
             format!(
-                "{d}: no {what} for {} s (deadline {} s)",
+                "dependency `{d}` has {what} for {} s (limit {} s)",
                 silence.as_secs(),
                 d.deadline().as_secs()
             )
@@ -158,7 +158,8 @@ mod tests {
             dependencies.condition(at(2)),
             Condition {
                 status: false,
-                message: "lease: no successful request for 15 s (deadline 15 s)".into(),
+                message: "dependency `lease` has had no successful request for 15 s (limit 15 s)"
+                    .into(),
                 since: at(2)
             }
         );
@@ -179,7 +180,7 @@ mod tests {
         assert_eq!(both.since, at(2), "the condition has not changed");
         assert!(
             both.message
-                .ends_with("; watch/Pod: no response for 200 s (deadline 180 s)"),
+                .ends_with("; dependency `watch/Pod` has not responded for 200 s (limit 180 s)"),
             "{}",
             both.message
         );

@@ -350,7 +350,7 @@ impl EventAggregator {
                 }
                 (ActionKind::ReleaseHost, _, Mode::Enforce) => {
                     let Some(node) = node else { continue };
-                    let text = "All blocks of the departed node are released";
+                    let text = "Released all of the deleted node's blocks";
                     self.say(node, EventReason::NodeCleaned, false, text);
                 }
                 _ => {}

@@ -39,7 +39,7 @@ struct Tight<'a> {
 }
 
 /// The end of each event. Only a trial shows which remedy helps and does no harm.
-const REMEDY: &str = "Remedy: run `ipamctl room`";
+const REMEDY: &str = "For suggested fixes, run `ipamctl room`";
 
 impl Tight<'_> {
     /// Returns the text of its event.

@@ -438,8 +438,8 @@ mod tests {
         let mut status = status();
         status.dependencies =
             Dependencies::new(|| vec![(Dependency::Lease, Duration::from_secs(21))]);
-        let line =
-            "DependenciesResponding: lease: no successful request for 21 s (deadline 15 s)\n";
+        let line = "DependenciesResponding: dependency `lease` has had no successful request \
+            for 21 s (limit 15 s)\n";
         assert_eq!(
             status.ready(),
             (

@@ -160,7 +160,7 @@ impl TransitionTracker {
                     Regarding::Node(node.clone()),
                     EventReason::NodeKept,
                     false,
-                    format!("The departed node is not cleaned up yet: {why}"),
+                    format!("The deleted node is not cleaned up yet, because {why}"),
                 );
             }
         }

@@ -29,25 +29,25 @@ use crate::state::unallocated::Unallocated;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotReady {
     /// Some kinds are not synced.
-    #[error("caches not synced: {0}")]
+    #[error("the operator has not synced its cache of {0}")]
     NotSynced(String),
     /// The server now serves another API group than the one that is watched.
-    #[error("the API server has switched to the API group {0}, resynchronising")]
+    #[error("Calico now uses the API group {0}, so the operator is reloading its caches")]
     OtherGroup(ApiGroup),
     /// `datastoreReady` is false.
     #[error("the datastore is locked (datastoreReady is false in ClusterInformation)")]
     DatastoreLocked,
     /// A live cluster has no `ClusterInformation`.
-    #[error("ClusterInformation does not exist: the datastore counts as locked")]
+    #[error("ClusterInformation does not exist, so the datastore is treated as locked")]
     NoClusterInformation,
     /// The `ClusterInformation` could not be decoded, so the datastore may be locked.
-    #[error("ClusterInformation cannot be decoded ({0}): the datastore may be locked")]
+    #[error("ClusterInformation cannot be decoded ({0}), so the datastore may be locked")]
     ClusterUnclear(String),
     /// The IPAM configuration is invalid or could not be decoded.
     #[error("the IPAM configuration is invalid: {0}")]
     ConfigInvalid(String),
     /// The cluster is not the one that the configuration names.
-    #[error("the GUID of the cluster is {found:?}, but datastore.clusterGUID is {wanted:?}")]
+    #[error("the cluster's GUID is {found:?}, but datastore.clusterGUID is {wanted:?}")]
     WrongCluster {
         /// GUID of the cluster.
         found: String,
@@ -55,7 +55,7 @@ pub enum NotReady {
         wanted: String,
     },
     /// The operator's own pod was not found in the cluster.
-    #[error("{0}: the operator may be connected to the wrong cluster")]
+    #[error("{0}, so the operator may be connected to the wrong cluster")]
     SelfCheck(String),
 }
 
@@ -485,8 +485,8 @@ impl View {
         let served = |kind: &ResourceKind| self.sync.get(kind) != Some(&SyncState::NotServed);
         if self.live && !self.sync.is_empty() && !IPAM.iter().any(served) {
             return Err(NotReady::NotSynced(
-                "the API server serves no IPAM objects of Calico: Calico is not installed or \
-                 keeps its data in etcd, so the operator can release nothing"
+                "IPAM objects, because the API server does not serve them. Calico is not \
+                 installed or stores its data in etcd, so the operator cannot release addresses"
                     .into(),
             ));
         }

@@ -189,10 +189,10 @@ impl Groups {
             .copied()
             .filter(|name| *name == "ippools" || is_view && *name != "blockaffinities")
             .collect();
-        let mut note = format!("the dump has objects of both API groups: {group} is used");
+        let mut note = format!("the dump contains both API groups, and {group} is used");
         if !borrowed.is_empty() {
             let names = Vec::from_iter(borrowed.iter().copied()).join(", ");
-            note += &format!(", with the {names} of {name}");
+            note += &format!(", with the {names} from {name}");
         }
         let groups = Self {
             group: Some(group),

@@ -221,14 +221,14 @@ fn missing_kinds_prove_nothing() {
     let check =
         |more: &[&str]| run(&[&["check", "--from", name(&file), "--now", NOW], more].concat());
     let (out, err, _) = check(&[]);
-    assert!(err.contains("note: the dump has no Pod"), "{err}");
+    assert!(err.contains("note: the dump contains no Pod"), "{err}");
     assert!(
         !out.contains("pod-gone") && out.contains("10.51.0.48"),
         "{out}"
     );
     let (out, err, _) = check(&["--complete", "Pod"]);
     assert!(
-        out.contains("pod-gone") && !err.contains("no Pod:"),
+        out.contains("pod-gone") && !err.contains("no Pod "),
         "{err}"
     );
 }

@@ -62,7 +62,7 @@ fn the_end_of_a_session_where_objects_may_be_due_makes_their_kinds_incomplete() 
         for end in [CLOSED, reset.as_str(), after_marker.as_str()] {
             let (leaks, notes) = check(&format!("{text}{end}"));
             assert_eq!(leaks, "", "{end}: {notes}");
-            assert!(notes.contains("replace that line by ---"), "{notes}");
+            assert!(notes.contains("replace that line with `---`"), "{notes}");
         }
         assert_eq!(check(&format!("{text}---\n")).0, want);
     }
@@ -87,7 +87,7 @@ fn a_pod_that_is_cut_off_after_a_brace_keeps_its_address() {
     for end in ["", CLOSED] {
         let (leaks, notes) = check(&format!("{others}{start}{end}"));
         assert_eq!(leaks, "", "{notes}");
-        assert!(notes.contains("proves nothing"), "{notes}");
+        assert!(notes.contains("may still exist"), "{notes}");
     }
 }
 

@@ -105,17 +105,17 @@ fn closed_gates_name_their_reason() {
         ),
         (
             vec![Update::OtherGroup(Some(ApiGroup::V1))],
-            Some("resynchronising"),
+            Some("reloading its caches"),
         ),
         (
             not_served(&[ResourceKind::Pool]),
-            Some("caches not synced: pools (not served)"),
+            Some("not synced its cache of pools (not served)"),
         ),
         (
             not_served(&IPAM),
             Some(
-                "the API server serves no IPAM objects of Calico: Calico is not installed or \
-                         keeps its data in etcd, so the operator can release nothing",
+                "IPAM objects, because the API server does not serve them. Calico is not \
+                 installed or stores its data in etcd, so the operator cannot release addresses",
             ),
         ),
         (
@@ -123,12 +123,12 @@ fn closed_gates_name_their_reason() {
                 ResourceKind::Pod,
                 SyncState::NotSynced("410".into()),
             )],
-            Some("caches not synced: pods (410)"),
+            Some("not synced its cache of pods (410)"),
         ),
         (vec![cluster(Some(false))], Some("the datastore is locked")),
         (
             vec![no_cluster()],
-            Some("ClusterInformation does not exist: the datastore counts as locked"),
+            Some("ClusterInformation does not exist, so the datastore is treated as locked"),
         ),
         (
             vec![Update::Cluster(Err("no object".into()))],

@@ -15,6 +15,14 @@ use crate::notes::Topic;
 /// Kinds of the owners of addresses.
 const OWNERS: [&str; 4] = ["Pod", "Node", "VirtualMachine", "VirtualMachineInstance"];
 
+/// Formats kinds as alternatives, such as `Pod, Node or IPPool`.
+fn any_of(kinds: &[&str]) -> String {
+    match kinds.split_last() {
+        Some((last, rest)) if !rest.is_empty() => format!("{} or {last}", rest.join(", ")),
+        _ => kinds.concat(),
+    }
+}
+
 impl Loader<'_> {
     /// Determines of which kinds the dump has all objects, and of which it lacks some. `stated` are
     /// the kinds that the user declares complete.
@@ -26,9 +34,9 @@ impl Loader<'_> {
             shortfall.kinds.retain(|kind| certain || !is_stated(kind));
             let kinds = Vec::from_iter(shortfall.kinds);
             let note = format!(
-                "{}: a missing {} proves nothing ({})",
-                shortfall.why,
-                kinds.join(" or "),
+                "{}. A missing {} may still exist in the cluster. {}",
+                shortfall.why.trim_end_matches('.'),
+                any_of(&kinds),
                 shortfall.remedy
             );
             if !kinds.is_empty() && noted.insert(note.clone()) {
@@ -99,34 +107,35 @@ impl Loader<'_> {
         if self.is_live() {
             if !missing.is_empty() && names_vms {
                 self.notes.push(format!(
-                    "the cluster serves no {}: allocations that depend on them are kept",
-                    missing.join(", no ")
+                    "the cluster serves no {} objects, so addresses that depend on them are not \
+                     treated as leaked",
+                    any_of(&missing)
                 ));
             }
         } else if !missing.is_empty() {
             self.notes.push_about(
                 Topic::AbsentOwners,
                 format!(
-                    "the dump has no {}: allocations that depend on them are kept (--complete KIND \
-                 states that the cluster has none)",
-                    missing.join(", no ")
+                    "the dump contains no {} objects, so addresses that depend on them are not \
+                     treated as leaked. If the cluster has none, add `--complete {}`",
+                    any_of(&missing),
+                    missing.join(",")
                 ),
             );
         }
         if let Trust::Namespace(only) = &completeness.pods {
-            self.notes.push_about(Topic::IncompleteOwners, format!(
-"all pods of the dump are in namespace {only}: pods of other namespaces are unknown \
-                 (--complete Pod states that there are none)"
-            ));
+            let note = format!(
+                "the dump contains pods only from namespace {only}, so pods in other namespaces \
+                 are unknown. If there are no other pods, add `--complete Pod`"
+            );
+            self.notes.push_about(Topic::IncompleteOwners, note);
         }
         if self.coverage.is_backup && !self.is_complete("Pod") {
             self.gaps.insert("Pod");
-            self.notes.push_about(Topic::IncompleteOwners,
-"a Velero backup lacks the pods that are being deleted or that its filters exclude: \
-                 their addresses are shown as leaked without proof (if it has all pods of the \
-                 cluster, add --complete Pod)"
-                    .into(),
-            );
+            let note = "a Velero backup omits terminating pods and pods that its filters exclude, \
+                so addresses shown as leaked may still be in use. If the backup contains every \
+                pod in the cluster, add `--complete Pod`";
+            self.notes.push_about(Topic::IncompleteOwners, note.into());
         }
         if completeness.pods != Trust::Full {
             self.gaps.insert("Pod");
@@ -143,13 +152,13 @@ impl Loader<'_> {
             let source = if self.is_live() {
                 "the cluster serves"
             } else {
-                "the dump has"
+                "the dump contains"
             };
             self.notes.push_about(
                 Topic::AbsentKind,
                 format!(
-                    "{source} no {}: checks that need them are skipped",
-                    names.join(", no ")
+                    "{source} no {} objects, so the checks that need them are skipped",
+                    any_of(&names)
                 ),
             );
         }
@@ -193,18 +202,20 @@ impl Loader<'_> {
             } else {
                 Topic::Other
             };
-            let missing: Vec<String> = doubtful
-                .iter()
-                .map(|kind| {
-                    let amount = if self.lacks(kind) { "no" } else { "not every" };
-                    format!("{amount} {kind}")
-                })
-                .collect();
+            let (absent, partial): (Vec<&str>, Vec<&str>) =
+                doubtful.iter().copied().partition(|kind| self.lacks(kind));
+            let mut missing = Vec::new();
+            if !absent.is_empty() {
+                missing.push(format!("contains no {} objects", any_of(&absent)));
+            }
+            if !partial.is_empty() {
+                missing.push(format!("is missing some {} objects", any_of(&partial)));
+            }
             self.notes.push_about(
                 topic,
                 format!(
-                    "the dump has {}: their opt-outs are unknown, and are not applied",
-                    missing.join(", ")
+                    "the dump {}, so any opt-outs set on those objects are not applied",
+                    missing.join(" and ")
                 ),
             );
         }

@@ -90,14 +90,14 @@ impl Coverage {
                     // Objects may follow, so any kind may be the one that was cut off.
                     kinds.extend(contents.counts.keys());
                     let why = format!(
-                        "{name}:{line} has the end of a session, and nothing shows that all \
-                         objects came before it"
+                        "{name}:{line} shows that a terminal session ended, so the output may be \
+                         incomplete"
                     );
-                    (why, "if the file is whole, replace that line by ---")
+                    (why, "If the file is complete, replace that line with `---`")
                 }
                 None => (
-                    format!("{name} ends in the middle of a line or an object, as if truncated"),
-                    "if the file is whole, end it with a line ---",
+                    format!("{name} ends in the middle of a line or object and may be truncated"),
+                    "If the file is complete, add `---` as its last line",
                 ),
             };
             self.shortfalls.push(Shortfall {
@@ -151,13 +151,13 @@ impl Coverage {
         self.shortfalls.push(Shortfall {
             kinds: fewer,
             why: format!("{name} has fewer objects than when it was written"),
-            remedy: "use the original file",
+            remedy: "Use the original file",
             certain: false,
         });
         self.shortfalls.push(Shortfall {
             kinds: partial,
             why: format!("{name} was saved from a partial dump"),
-            remedy: "use a whole dump",
+            remedy: "Use a complete dump",
             certain: true,
         });
     }
@@ -170,7 +170,7 @@ impl Coverage {
                 all.push(Shortfall {
                     kinds: kinds.clone(),
                     why: format!("{name} has a list that continues on another page"),
-                    remedy: "kubectl get without --raw reads all pages",
+                    remedy: "To get all pages, run kubectl without `--raw`",
                     certain: true,
                 });
             }

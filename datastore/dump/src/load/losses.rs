@@ -170,7 +170,7 @@ impl Losses {
             }
         }
         if has_status {
-            let why = format!("{} has an error of the API server", text.name);
+            let why = format!("{} contains an API server error", text.name);
             self.lose_unnamed(text, has_objects, why);
         }
         if has_lists && !has_status && outline.errors.is_empty() && text.error.is_none() {
@@ -223,7 +223,7 @@ impl Losses {
         self.shortfalls.push(Shortfall {
             kinds,
             why,
-            remedy: "replace the file, or leave it out if it had no such objects",
+            remedy: "Replace the file, or omit it if it contained no such objects",
             certain: true,
         });
     }
@@ -269,7 +269,7 @@ impl Losses {
         for shortfall in self.shortfalls {
             if shortfall.kinds.is_empty() {
                 loader.notes.push(format!(
-                    "{}: objects of this file are missing",
+                    "{}. Some objects in this file were not read",
                     shortfall.why
                 ))
             } else {
@@ -277,10 +277,10 @@ impl Losses {
             }
         }
         if self.further > 0 {
-            let what = quantity(self.further, "further error", "further errors");
+            let what = quantity(self.further, "more error", "more errors");
             loader
                 .notes
-                .push(format!("the files have {what} of this sort"));
+                .push(format!("the files contain {what} of this kind"));
         }
         Ok(())
     }

@@ -189,11 +189,13 @@ impl Loader<'_> {
             unknown.vms = difference(&self.owners.named.vms, &self.owners.present.vms);
         }
         if !unknown.vms.is_empty() {
-            self.notes.push_about(Topic::AbsentOwners, format!(
-"the dump has no virtual machine of {}: their addresses are unknown (if there are \
-                 none, add --complete VirtualMachine --complete VirtualMachineInstance)",
+            let note = format!(
+                "the dump contains no virtual machines from {}, so the status of VM addresses \
+                 there is unknown. If no virtual machines are missing from the dump, add \
+                 `--complete VirtualMachine,VirtualMachineInstance`",
                 format_names("namespace", &unknown.vms)
-            ));
+            );
+            self.notes.push_about(Topic::AbsentOwners, note);
         }
         if unknown.pods.is_empty() && unknown.nodes.is_empty() && unknown.vms.is_empty() {
             return Ok(());
@@ -229,8 +231,8 @@ impl Loader<'_> {
         self.notes.push_about(
             Topic::IncompleteOwners,
             format!(
-                "the dump has pods of {}, but no such Node: these nodes are unknown (if they were \
-             deleted, add --complete Node)",
+                "the dump contains pods on {}, but no matching Node object. If the missing nodes \
+                 were deleted, add `--complete Node`",
                 format_names("node", &nodes)
             ),
         );
@@ -247,11 +249,13 @@ impl Loader<'_> {
             return nodes;
         }
         self.gaps.extend(["Node", "Pod"]);
-        self.notes.push_about(Topic::AbsentOwners, format!(
-"the dump has no Node and no pod of {}, as if it had been limited to some nodes: their \
-             addresses are unknown (if these nodes were deleted, add --complete Node)",
+        let note = format!(
+            "the dump contains no Node object or pods for {}, so the status of the addresses \
+             there is unknown. The dump may be limited to some nodes. If the missing nodes were \
+             deleted, add `--complete Node`",
             format_names("node", &nodes)
-        ));
+        );
+        self.notes.push_about(Topic::AbsentOwners, note);
         for node in &nodes {
             (self.sink)(Update::Node(node.clone(), Lookup::Unsure));
         }
@@ -267,8 +271,8 @@ impl Loader<'_> {
             .partition(|namespace| self.owners.opted_out.contains(namespace));
         let mut nodes = difference(&named.nodes, &present.nodes);
         nodes.retain(|node| self.owners.host_network && self.owners.nodes.contains(node));
-        let unknown = "the addresses of these pods are unknown";
-        let maybe = "the addresses of these pods are held, and are shown as leaked without proof";
+        let unknown = "the status of pod addresses there is unknown";
+        let maybe = "addresses there that are shown as leaked may be in use (none is released)";
         for (noun, names, consequence) in [
             ("namespace", &namespaces, unknown),
             ("node", &nodes, unknown),
@@ -279,8 +283,8 @@ impl Loader<'_> {
                 self.notes.push_about(
                     Topic::AbsentOwners,
                     format!(
-                        "the dump has no pod of {}: {consequence} (if the dump has all pods of the \
-                     cluster, add --complete Pod)",
+                        "the dump contains no pods from {}, so {consequence}. If the dump \
+                         contains every pod in the cluster, add `--complete Pod`",
                         format_names(noun, names)
                     ),
                 );

@@ -195,7 +195,7 @@ fn bundles_are_read_as_they_are() {
         for (released, notes) in [in_folder(&files, &[]), in_archive(&files, &[])] {
             assert_eq!(released, leaks(), "{notes}");
             assert!(
-                notes.contains(skipped) && !notes.contains("proves nothing"),
+                notes.contains(skipped) && !notes.contains("may still exist"),
                 "{notes}"
             );
             assert!(
@@ -240,7 +240,10 @@ fn cluster_info_proves_leaks_only_in_its_namespaces() {
         files.push(calico());
         for (released, notes) in [printed, in_folder(&files, &[])] {
             assert_eq!(released, leaks_of(&[0, 3]), "{notes}");
-            assert!(notes.contains("no pod of namespaces ns1, ns2"), "{notes}");
+            assert!(
+                notes.contains("no pods from namespaces ns1, ns2"),
+                "{notes}"
+            );
         }
     }
 }
@@ -310,7 +313,7 @@ fn a_file_of_pods_that_cannot_be_read_makes_missing_pods_unknown() {
         ] {
             assert_eq!(released, BTreeSet::new(), "{name}: {notes}");
             let is_said = |note: &str| {
-                note.contains(&name) && note.contains("Pod") && note.contains("proves nothing")
+                note.contains(&name) && note.contains("Pod") && note.contains("may still exist")
             };
             assert!(notes.lines().any(is_said), "{name}: {notes}");
         }

@@ -131,7 +131,7 @@ fn chooses_one_of_two_api_groups_and_borrows_only_what_is_current() {
             let mut used = counts(&session);
             used.retain(|(kind, _)| !kind.contains(" of "));
             assert_eq!(used, Vec::from_iter(kinds.split(' ').map(|kind| (kind, 1))));
-            let note = format!("the dump has objects of both API groups: {group} is used");
+            let note = format!("the dump contains both API groups, and {group} is used");
             assert!(session.dump.notes[0].starts_with(&note), "{files:?}");
         }
     }
@@ -198,7 +198,7 @@ fn ignores_kinds_of_the_same_name_in_other_api_groups() {
             .dump
             .notes
             .iter()
-            .any(|n| n.starts_with("the dump has no Pod, no Node")),
+            .any(|n| n.starts_with("the dump contains no Pod or Node")),
         "{:?}",
         session.dump.notes
     );

@@ -143,9 +143,14 @@ fn expect(texts: &[&str], complete: &[CompleteKind], released: &[&str], note: &s
 #[test]
 fn pods_of_a_namespace_without_any_pod_are_unknown() {
     let some = list(&without(|o| named(o, "main")));
-    expect(&[&some], &[], &[LEAK], "no pod of namespaces db, emptied");
+    expect(
+        &[&some],
+        &[],
+        &[LEAK],
+        "no pods from namespaces db, emptied",
+    );
     let all = list(&cluster());
-    expect(&[&all], &[], &[LEAK], "add --complete Pod");
+    expect(&[&all], &[], &[LEAK], "add `--complete Pod`");
     expect(&[&all], &[CompleteKind::Pod], &[LEAK, EMPTIED], "");
 }
 
@@ -161,13 +166,13 @@ fn a_namespace_with_an_opt_out_and_no_pod_is_held_with_a_note() {
 #[test]
 fn pods_of_a_node_without_any_pod_are_unknown() {
     let some = list(&without(|o| o["spec"]["nodeName"] == "n2"));
-    expect(&[&some], &[], &[LEAK], "no pod of node n2");
+    expect(&[&some], &[], &[LEAK], "no pods from node n2");
 }
 
 #[test]
 fn a_missing_node_with_running_pods_is_unknown() {
     let some = list(&without(|o| named(o, "n3")));
-    expect(&[&some], &[], &[LEAK], "pods of node n3, but no such Node");
+    expect(&[&some], &[], &[LEAK], "node n3, but no matching Node");
     expect(&[&some], &[CompleteKind::Node], &[LEAK, "10.0.0.5"], "");
     let departed = list(&without(|o| named(o, "n3") || named(o, "calico-3")));
     expect(&[&departed], &[], &[LEAK, "10.0.0.5"], "");
@@ -178,7 +183,7 @@ fn virtual_machines_of_a_namespace_without_any_are_unknown() {
     let some = list(&without(|o| {
         named(o, "vm") && o["metadata"]["namespace"] == "db"
     }));
-    expect(&[&some], &[], &[LEAK], "no virtual machine of namespace db");
+    expect(&[&some], &[], &[LEAK], "machines from namespace db");
     let kinds = [
         CompleteKind::VirtualMachine,
         CompleteKind::VirtualMachineInstance,
@@ -249,7 +254,7 @@ fn a_page_of_another_kind_makes_only_that_kind_unknown() {
         &[&others, &nodes],
         &[],
         &[LEAK],
-        "a missing Node proves nothing",
+        "A missing Node may still exist",
     );
     let others = list(&without(|o| o["kind"] == "VirtualMachine"));
     let mut vms = page("VirtualMachine", 1..2, 1);
@@ -326,7 +331,7 @@ fn a_cut_in_a_line_or_in_a_pod_makes_missing_pods_unknown() {
         let line_end = |at: usize| at + text[at..].find('\n').expect("a line") + 1;
         let spec = web + text[web..].find("nodeName").expect("a node");
         for end in [web + 8, line_end(web), line_end(spec), ip + 12, ip + 15] {
-            expect(&[&text[..end]], &[], &NOTHING, "as if truncated");
+            expect(&[&text[..end]], &[], &NOTHING, "may be truncated");
         }
         let unended = text.trim_end();
         expect(&[unended], &[CompleteKind::Pod], &[LEAK, EMPTIED], "");
@@ -345,7 +350,7 @@ fn the_address_of_a_pod_that_is_cut_off_is_not_leaked() {
     ];
     let text = objects.map(|o| yaml(&o)).join("---\n");
     let cut = text.strip_suffix("2\n").expect("ends with the address");
-    expect(&[cut], &[], &NOTHING, "as if truncated");
+    expect(&[cut], &[], &NOTHING, "may be truncated");
 }
 
 #[test]
@@ -361,10 +366,10 @@ fn a_saved_dump_that_is_cut_between_objects_is_detected() {
 #[test]
 fn unknown_opt_outs_are_noted() {
     let none = list(&without(|o| o["kind"] == "Namespace"));
-    let note = "no Namespace, no IPPool: their opt-outs are unknown";
+    let note = "no Namespace or IPPool objects, so any opt-outs";
     expect(&[&none], &[], &[LEAK], note);
     let some = list(&without(|o| named(o, "shop")));
-    expect(&[&some], &[], &[LEAK], "not every Namespace");
+    expect(&[&some], &[], &[LEAK], "missing some Namespace");
     let deleted = expect(
         &[&list(&without(|o| named(o, "emptied")))],
         &[],
