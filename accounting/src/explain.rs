@@ -13,7 +13,7 @@ use crate::judge::{Evidence as _, InUse, Leak, Unknown, Verdict, VerdictKind, ju
 use crate::schedule::Wait;
 
 /// The evidence for an address that no pod or node of the cache reports.
-pub const UNREPORTED: &str = "not reported by any running pod or node";
+pub const UNREPORTED: &str = "no running pod or node reports the address";
 
 /// Number of the addresses of a pod that its description lists. The explanation of each of them
 /// repeats it.
@@ -225,7 +225,7 @@ fn evidence(
     let mut lines = Vec::new();
     match class {
         OwnerClass::Pod(pod) => lines.push(format!(
-            "pod {}: {}",
+            "pod {} {}",
             cache.pod_text(pod),
             pod_line(cache, pod)
         )),
@@ -235,7 +235,7 @@ fn evidence(
     }
     if let Some(node) = node {
         lines.push(format!(
-            "node {}: {}",
+            "node {} {}",
             cache.node_text(node),
             lookup_state(&cache.node(node))
         ));
@@ -243,7 +243,11 @@ fn evidence(
     if reported_by.is_empty() {
         lines.push(UNREPORTED.into());
     }
-    lines.extend(reported_by.iter().map(|who| format!("reported by {who}")));
+    lines.extend(
+        reported_by
+            .iter()
+            .map(|who| format!("{who} reports the address")),
+    );
     lines
 }
 
@@ -251,7 +255,7 @@ fn lookup_state<T>(lookup: &Lookup<T>) -> &'static str {
     match lookup {
         Lookup::Seen(_) => "exists",
         Lookup::Absent => "does not exist",
-        Lookup::Unsure => "unknown",
+        Lookup::Unsure => "may or may not exist",
     }
 }
 
@@ -260,49 +264,48 @@ pub fn pod_line(cache: &Inventory, pod: PodId) -> String {
     let Lookup::Seen(facts) = cache.pod(pod) else {
         return lookup_state(&cache.pod(pod)).into();
     };
-    let mut line = String::from("exists");
-    if let Some(node) = facts.node {
-        line += &format!(", on node {}", cache.node_text(node));
-    }
+    let mut clauses = vec![match facts.node {
+        Some(node) => format!("exists on node {}", cache.node_text(node)),
+        None => String::from("exists"),
+    }];
     if facts.finished.is_some() {
-        line += ", finished";
+        clauses.push("has finished".into());
     } else if let Some(from) = facts.finished_from {
-        line += &format!(
-            ", finished from {}",
-            from.to_rfc3339_opts(SecondsFormat::Secs, true)
-        );
+        let from = from.to_rfc3339_opts(SecondsFormat::Secs, true);
+        clauses.push(format!("is considered finished from {from}"));
     }
     if facts.unclear {
-        line += ", cannot be decoded completely";
+        clauses.push("cannot be fully decoded".into());
     }
     if facts.host_network {
-        line += ", uses the host network";
+        clauses.push("uses the host network".into());
     }
     let listed = facts.ips.iter().take(MOST_REPORTED);
     let ips: Vec<String> = listed.map(ToString::to_string).collect();
+    let mut line = clauses.join(", ");
     if ips.is_empty() {
-        line += ", reports no address";
+        line += " and reports no address";
     } else {
-        line += &format!(", reports {}", ips.join(", "));
+        line += &format!(" and reports {}", ips.join(", "));
     }
     if facts.ips.len() > ips.len() {
         line += &format!(" and {} more", facts.ips.len() - ips.len());
     }
     let attempts = cache.start_attempts(pod);
     if attempts > 1 {
-        line += &format!(", has not started and has addresses allocated for {attempts} sandboxes");
+        line += &format!(" (it has not started, and {attempts} of its sandboxes have addresses)");
     }
     line
 }
 
 fn vm_lines(cache: &Inventory, vm: VmId) -> [String; 2] {
     let vmi = match cache.vmi(vm) {
-        Lookup::Seen(facts) if facts.owned_by_vm => "exists, owned by a VM",
+        Lookup::Seen(facts) if facts.owned_by_vm => "exists and is owned by a VM",
         other => lookup_state(&other),
     };
     [
-        format!("VM {}: {}", cache.vm_text(vm), lookup_state(&cache.vm(vm))),
-        format!("VM instance {}: {vmi}", cache.vm_text(vm)),
+        format!("VM {} {}", cache.vm_text(vm), lookup_state(&cache.vm(vm))),
+        format!("VM instance {} {vmi}", cache.vm_text(vm)),
     ]
 }
 

@@ -167,7 +167,7 @@ impl OperatorPresence {
             } else if !SHOWN_ELSEWHERE.contains(&name.as_str())
                 && !Condition::is_expected(name, !state.enforces)
             {
-                let cause = format!("the operator reports the condition {name} as {is_true}");
+                let cause = format!("the operator reports that its {name} condition is {is_true}");
                 problems.push(Problem {
                     needs_person: !PASSING.contains(&name.as_str()),
                     ..problem(ProblemKind::OperatorCondition, cause).with_detail(message)

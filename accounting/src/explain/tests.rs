@@ -22,55 +22,55 @@ const OWNERS: [(&str, &str, &str); 10] = [
 
 const SHOWN: &str = "\
 10.0.0.0 of ns/web: in-use, reported-by-own-pod
-    pod ns/web: exists, on node a, reports 10.0.0.0, fd00::1
-    node a: exists
-    reported by pod ns/web
+    pod ns/web exists on node a and reports 10.0.0.0, fd00::1
+    node a exists
+    pod ns/web reports the address
     would change: the pod that reports the address terminates or stops reporting it
 10.0.0.1 of ns/gone: leaked, pod-gone
-    pod ns/gone: does not exist
-    node departed: does not exist
-    not reported by any running pod or node
+    pod ns/gone does not exist
+    node departed does not exist
+    no running pod or node reports the address
     would change: a pod or node reports the address, or its owner exists again
 10.0.0.2 of ns/job: leaked, pod-finished
-    pod ns/job: exists, on node a, finished, reports 10.0.0.2
-    node a: exists
-    not reported by any running pod or node
+    pod ns/job exists on node a, has finished and reports 10.0.0.2
+    node a exists
+    no running pod or node reports the address
     would change: another pod or a node reports the address
 10.0.0.3 of ns/ending: in-use, pod-without-address
-    pod ns/ending: exists, finished from 1970-01-01T00:00:00Z, reports no address
-    node a: exists
-    not reported by any running pod or node
+    pod ns/ending exists, is considered finished from 1970-01-01T00:00:00Z and reports no address
+    node a exists
+    no running pod or node reports the address
     would change: its pod reports other addresses or terminates
 10.0.0.4 of ns/odd: unknown, pod-undecodable
-    pod ns/odd: exists, cannot be decoded completely, uses the host network, reports no address
-    node a: exists
-    not reported by any running pod or node
+    pod ns/odd exists, cannot be fully decoded, uses the host network and reports no address
+    node a exists
+    no running pod or node reports the address
     would change: the status and annotations of its pod can be decoded
 10.0.0.5 of ns/unreadable: unknown, pod-unknown
-    pod ns/unreadable: unknown
-    node unreadable: unknown
-    not reported by any running pod or node
+    pod ns/unreadable may or may not exist
+    node unreadable may or may not exist
+    no running pod or node reports the address
     would change: all pods can be listed
 10.0.0.6 of vm:ns/alone: in-use, vmi-exists
-    VM ns/alone: does not exist
-    VM instance ns/alone: exists
-    node a: exists
-    not reported by any running pod or node
+    VM ns/alone does not exist
+    VM instance ns/alone exists
+    node a exists
+    no running pod or node reports the address
     would change: its VM and VM instance are deleted
 10.0.0.7 of vm:ns/deleted: leaked, vm-gone
-    VM ns/deleted: does not exist
-    VM instance ns/deleted: exists, owned by a VM
-    node a: exists
-    not reported by any running pod or node
+    VM ns/deleted does not exist
+    VM instance ns/deleted exists and is owned by a VM
+    node a exists
+    no running pod or node reports the address
     would change: a pod or node reports the address, or its owner exists again
 10.0.0.8 of unowned: unknown, vm-without-name
     the allocation does not identify its VM
-    node a: exists
-    not reported by any running pod or node
+    node a exists
+    no running pod or node reports the address
     would change: its attributes or its handle identify its VM
 10.0.0.9 of ipipTunnelAddress: in-use, tunnel-of-live-node
-    node a: exists
-    reported by node a
+    node a exists
+    node a reports the address
     would change: its node is deleted
 ";
 
@@ -216,5 +216,5 @@ fn the_address_of_a_service_is_explained_by_whoever_uses_it() {
         ..PodFacts::default()
     };
     cache.put_pod("ns", "web", Lookup::Seen(web));
-    assert_eq!(evidence(&cache), ["reported by pod ns/web"]);
+    assert_eq!(evidence(&cache), ["pod ns/web reports the address"]);
 }

@@ -119,7 +119,7 @@ impl ServiceState<'_> {
             Self::OtherAddress => "reports another address".into(),
             Self::OtherType => "is no longer of the type LoadBalancer".into(),
             Self::Missing => "does not exist".into(),
-            Self::Unknown => "may exist: the Services were not read".into(),
+            Self::Unknown => "may or may not exist (Services were not read)".into(),
         }
     }
 }

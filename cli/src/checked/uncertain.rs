@@ -53,9 +53,10 @@ impl UncertainOwners {
         }
         if self.of_services > 0 {
             let addresses = quantity(self.of_services, "address", "addresses");
-            not_judged
-                .0
-                .insert(0, format!("{addresses} of Services that were not read"));
+            not_judged.0.insert(
+                0,
+                format!("{addresses} allocated to Services, which were not read"),
+            );
         }
         if let Some(phrase) = self.phrase() {
             not_judged.0.insert(0, phrase);

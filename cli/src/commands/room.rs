@@ -261,7 +261,7 @@ fn check_input(loaded: &Loaded) -> Result<(), Error> {
     if loaded.known_config().is_none() {
         note(
             "note: the IPAM configuration is unknown. If strict affinity is on, nodes may have \
-             less room than shown",
+             fewer free addresses than shown",
         );
     }
     Ok(())

@@ -82,12 +82,12 @@ impl Listing<'_> {
         let pods = quantity(self.young.len(), "newer pod has", "newer pods have");
         let mut refused = self.young.iter().filter(|pod| pod.is_shortage);
         let Some(first) = refused.next() else {
-            return format!(" Not listed: {pods} no address yet and may still be starting.");
+            return format!(" {pods} no address yet and may still be starting.");
         };
         // Not `doctor`, which refers to this command while pods wait.
         let name = format!("pod/{}/{}", first.namespace, first.name);
         format!(
-            " Not listed: {pods} no address yet. IPAM cannot assign an address to {}. For details, \
+            " {pods} no address yet. IPAM cannot assign an address to {}. For details, \
              run `{}`.",
             quantity(1 + refused.count(), "newer pod", "newer pods"),
             ipam_diagnosis::Command::ipamctl("explain --full")

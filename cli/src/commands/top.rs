@@ -273,12 +273,13 @@ fn text(rows: &[Usage], all: &[Usage], screen: &Screen) -> String {
     let largest = all.first().map_or(0, |row| row.allocated);
     let median = all.get(all.len() / 2).map_or(0, |row| row.allocated);
     let shown = if rows.len() < all.len() {
-        format!(", {} shown", rows.len())
+        format!(" ({} shown)", rows.len())
     } else {
         String::new()
     };
     format!(
-        "{}\nTotal: {}{shown}. Allocated addresses: maximum {largest}, median {median}.\n{}",
+        "{}\nRows: {}{shown}. The largest ALLOCATED value is {largest}, and the median is \
+         {median}.\n{}",
         table.render(screen),
         all.len(),
         stranded_text(all, screen)

@@ -122,7 +122,7 @@ impl Loaded {
         {
             let facts = allocation.evidence.iter_mut();
             let unreported = facts.filter(|fact| *fact == UNREPORTED);
-            unreported.for_each(|fact| fact.push_str(" that was read"));
+            unreported.for_each(|fact| fact.push_str(" (only some were read)"));
         }
         explanation
     }

@@ -75,10 +75,11 @@ impl Loaded {
                 Some(_) => "because the cluster returned none",
                 None => "which may be missing from the dump",
             };
-            let lacking = lacking.join(", ");
-            phrases.push(format!(
-                "anything that depends on objects of kind {lacking}, {why}"
-            ));
+            let lacking = match lacking.split_last() {
+                Some((last, rest)) if !rest.is_empty() => format!("{} or {last}", rest.join(", ")),
+                _ => lacking.concat(),
+            };
+            phrases.push(format!("anything that depends on {lacking} objects, {why}"));
         }
         let bad = self.dump.bad.iter();
         let bad = bad.filter(|object| kinds.contains(&object.kind.as_str()));

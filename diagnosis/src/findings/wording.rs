@@ -64,8 +64,8 @@ fn wording(cause: &Cause) -> Option<Wording> {
             SharedAddress,
             Conflicts,
             Conflict,
-            "address is used by a pod or tunnel that it is not allocated to",
-            "addresses are used by pods or tunnels that they are not allocated to"
+            "address is used by a pod or tunnel that does not own it",
+            "addresses are used by pods or tunnels that do not own them"
         ),
         Cause::Unreserved => wording!(
             UsedUnreserved,

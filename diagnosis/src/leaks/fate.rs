@@ -48,14 +48,14 @@ impl Fate {
             }
             Self::Calico => "calico-kube-controllers releases leaks after its grace period",
             Self::CalicoAgeUnknown => {
-                "calico-kube-controllers should release leaks, but it may be failing (this cannot \
-                 be checked, as the age of the leaks is unknown)"
+                "calico-kube-controllers should release leaks, but it may be failing. The age \
+                 of the leaks is unknown, so this cannot be checked"
             }
             Self::CalicoLate => {
                 "calico-kube-controllers may be failing, as it has not released leaks that are \
                  older than twice its grace period"
             }
-            Self::Breaker => "the operator's circuit breaker holds back releases",
+            Self::Breaker => "the operator's circuit breaker is holding back releases",
             Self::NoGracePeriod => {
                 "the operator's leak grace period is 0, which turns off releases on existing nodes"
             }
@@ -67,15 +67,15 @@ impl Fate {
                 "the operator releases leaks only if it is running in enforce mode"
             }
             Self::UnknownOperatorBreaker => {
-                "the operator's circuit breaker would by default hold back this many releases, \
-                 even in enforce mode"
+                "with default settings, the operator's circuit breaker would hold back this many \
+                 releases even in enforce mode"
             }
             Self::MassDeparture => {
-                "so many nodes were deleted that the deletion may have been a mistake"
+                "an unusually large number of nodes were deleted, possibly by mistake"
             }
             Self::NodeNotReady => {
-                "leaks are not released while their node is not ready, as the containers may still \
-                 be running"
+                "a leak is kept while its node is not ready, since containers there may still be \
+                 running"
             }
             Self::Kept => "a safety rule or an opt-out prevents the release",
         }

@@ -197,7 +197,7 @@ fn other_network(network: &str, pools: Option<&[String]>) -> Wording {
         format!(" from pool {}", pools.join(", "))
     });
     Wording::alike(format!(
-        "the IPAM plugin of network {network} did not assign an address{source}"
+        "the IPAM plugin for network \"{network}\" did not assign an address{source}"
     ))
 }
 

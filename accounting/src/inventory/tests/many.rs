@@ -82,7 +82,7 @@ fn the_description_of_a_pod_lists_eight_addresses() {
     inv.put_pod("ns", "p", Lookup::Seen(facts));
     assert_eq!(
         crate::explain::pod_line(&inv, inv.pod_id("ns", "p").expect("known")),
-        "exists, reports 10.0.0.1, 10.0.0.2, 10.0.0.3, 10.0.0.4, 10.0.0.5, 10.0.0.6, 10.0.0.7, \
+        "exists and reports 10.0.0.1, 10.0.0.2, 10.0.0.3, 10.0.0.4, 10.0.0.5, 10.0.0.6, 10.0.0.7, \
          10.0.0.8 and 2 more"
     );
 }

@@ -14,7 +14,8 @@ use ipam_inspect::release_rules::AnyLeakState;
 use super::remedies::{AddressRemedy, FindingRemedy};
 use super::{CheckItem, Checked, CheckedAllocation, is_shown};
 use crate::output::{Screen, TextTable, WIDE, folded, number, text as column};
-use crate::steps::StepPrinter;
+use crate::steps::{StepPrinter, sentence};
+use crate::verdict_text::clause;
 
 /// Number of rows of each list on a terminal.
 const ROWS_ON_A_TERMINAL: usize = 10;
@@ -153,7 +154,7 @@ impl<'a> Layout<'a> {
             table.row([
                 row.count.to_string(),
                 (*rule).into(),
-                meaning_of_rule(row.verdict).into(),
+                clause(meaning_of_rule(row.verdict)),
             ]);
         }
         let mut text = table.render(self.screen);
@@ -231,7 +232,7 @@ impl<'a> Layout<'a> {
     fn rest(&self, all: usize) -> String {
         match all.saturating_sub(self.rows) {
             0 => String::new(),
-            more => format!("... and {more} more; --limit 0 shows all.\n"),
+            more => format!("... and {more} more (use --limit 0 to list all).\n"),
         }
     }
 
@@ -244,7 +245,7 @@ impl<'a> Layout<'a> {
             ..=MAX_NAMED => Affected::of(&remedy.addresses).phrase(MAX_NAMED),
             count => format!("{count} addresses"),
         };
-        let outlook = format!("For {which}: {}.", remedy.outlook);
+        let outlook = format!("{} This applies to {which}.", sentence(remedy.outlook, '.'));
         self.screen.fold(&outlook, 0) + &self.steps(&remedy.steps)
     }
 
@@ -258,7 +259,7 @@ impl<'a> Layout<'a> {
         let severity = finding.kind.severity();
         let kind = finding.kind.name();
         let line = format!(
-            "{severity}: {kind}: {}: {}",
+            "{severity} [{kind}] {}: {}",
             finding.object, finding.message
         );
         self.screen.fold(&line, 0)
@@ -345,14 +346,14 @@ fn state_legend(allocations: &[&CheckedAllocation], screen: &Screen) -> String {
     let occurs = |state: AnyLeakState| allocations.iter().any(|a| a.state == Some(state));
     let used = meanings.filter(|(state, _)| occurs(*state));
     let used: Vec<_> = used
-        .map(|(state, text)| format!("{} {text}", state.as_str()))
+        .map(|(state, text)| format!("\"{}\" means that the leak {text}", state.as_str()))
         .collect();
     if used.is_empty() || !screen.is_wide() || !screen.has_headers() {
         return String::new();
     }
     format!(
-        "STATE shows how an operator in enforce mode treats each leak: {}.\n",
-        used.join("; ")
+        "STATE shows how an operator in enforce mode treats each leak. {}.\n",
+        used.join(". ")
     )
 }
 
@@ -381,7 +382,7 @@ impl CheckItem {
             advice,
             ..
         } = self;
-        let finding = screen.fold(&format!("{severity}: {kind}: {object}: {message}"), 0);
+        let finding = screen.fold(&format!("{severity} [{kind}] {object}: {message}"), 0);
         finding + &screen.fold(&format!("Fix: {advice}"), 4)
     }
 }

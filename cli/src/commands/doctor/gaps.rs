@@ -82,7 +82,7 @@ fn of_leaks(loaded: &Loaded, forecast: &Forecast<'_>) -> NotJudged {
     }
     if let count @ 1.. = of_unread_services(loaded) {
         let addresses = quantity(count, "address", "addresses");
-        let phrase = format!("{addresses} of Services that were not read");
+        let phrase = format!("{addresses} allocated to Services, which were not read");
         not_judged.0.push(phrase);
     }
     not_judged

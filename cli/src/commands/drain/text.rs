@@ -117,7 +117,7 @@ fn verdict(summary: &DrainSummary, is_live: bool, screen: &Screen) -> String {
     let text = match summary.verdict {
         DrainVerdict::Safe if is_live => format!("Safe: pool {pool} can be deleted."),
         DrainVerdict::Safe => {
-            format!("Safe: pool {pool} can be deleted, as of the time of the dump.")
+            format!("Safe: pool {pool} can be deleted if nothing has changed since the dump.")
         }
         DrainVerdict::Unsafe => format!("Not safe: do not delete pool {pool}."),
         DrainVerdict::Unknown => format!("Unknown: do not delete pool {pool}."),

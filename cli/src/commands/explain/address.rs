@@ -10,6 +10,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::output::{Item, Screen, as_optional_text, as_text, is_zero};
+use crate::verdict_text::with_reason;
 
 /// Another address that is released only together with the explained one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
@@ -169,7 +170,8 @@ impl ExplainedAddress {
         let rule = self
             .rule
             .map_or_else(String::new, |rule| format!(" (rule {rule})"));
-        line("Verdict:", &format!("{}: {}{rule}", self.verdict, self.why));
+        let verdict = with_reason(self.verdict, &self.why);
+        line("Verdict:", &format!("{verdict}{rule}"));
         for (i, fact) in self.evidence.iter().enumerate() {
             line(if i == 0 { "Evidence:" } else { "" }, fact);
         }
@@ -178,7 +180,7 @@ impl ExplainedAddress {
             ("Same sandbox:", &self.others_of_sandbox),
         ] {
             for (i, other) in others.iter().enumerate() {
-                let text = format!("{} {}: {}", other.ip, other.verdict, other.why);
+                let text = format!("{} is {}", other.ip, with_reason(other.verdict, other.why));
                 line(if i == 0 { label } else { "" }, &text);
             }
         }
@@ -188,7 +190,7 @@ impl ExplainedAddress {
             line(if is_first { "Same handle:" } else { "" }, &more);
         }
         if let Some(release) = &self.release {
-            line("Released:", release);
+            line("Release:", release);
         }
         if let Some(changes) = self.would_change {
             line("Changes if:", changes);

@@ -105,7 +105,10 @@ impl Explainer<'_> {
     fn one(&self, e: Explanation, shared: &mut Shared) -> ExplainedAddress {
         let ip = e.ip;
         let (verdict, why) = e.verdict();
-        let reported = e.reported_by.iter().map(|who| format!("reported by {who}"));
+        let reported = e
+            .reported_by
+            .iter()
+            .map(|who| format!("{who} reports the address"));
         let mut out = ExplainedAddress {
             block: e.block.map(|block| block.to_string()),
             block_owner: e.block_owner,
@@ -212,9 +215,9 @@ impl Explainer<'_> {
 fn describe_external(user: &AddressUser<'_>) -> Option<String> {
     match user {
         AddressUser::Pod(_) | AddressUser::Tunnel(_) => None,
-        AddressUser::Node(_) => Some(format!("address of {user}")),
-        AddressUser::ClusterIp(_) => Some(format!("cluster IP of {user}")),
-        AddressUser::LoadBalancer(_) => Some(format!("load-balancer address of {user}")),
+        AddressUser::Node(_) => Some(format!("it is the address of {user}")),
+        AddressUser::ClusterIp(_) => Some(format!("it is the cluster IP of {user}")),
+        AddressUser::LoadBalancer(_) => Some(format!("it is the load balancer address of {user}")),
     }
 }
 

@@ -59,7 +59,7 @@ fn pod_text(
 ) -> String {
     let cache = &loaded.cache;
     let name = cache.pod_text(pod);
-    let mut out = field(screen, "Pod:", &format!("{name}: {}", pod_line(cache, pod)));
+    let mut out = field(screen, "Pod:", &format!("{name} {}", pod_line(cache, pod)));
     if addresses.is_empty() {
         let why = match cache.pod(pod) {
             Lookup::Seen(facts) if facts.host_network => "the pod uses the host network",
@@ -83,7 +83,9 @@ fn handle_text(loaded: &Loaded, handle: &HandleId, screen: &Screen) -> String {
         None => out += &field(screen, "Object:", "the IPAMHandle object does not exist"),
         Some(row) => {
             let counts = row.value.blocks.iter();
-            let counts: Vec<String> = counts.map(|(cidr, n)| format!("{n} in {cidr}")).collect();
+            let counts: Vec<String> = counts
+                .map(|(cidr, n)| format!("{n} in block {cidr}"))
+                .collect();
             let counts = if counts.is_empty() {
                 "none".into()
             } else {
@@ -92,7 +94,7 @@ fn handle_text(loaded: &Loaded, handle: &HandleId, screen: &Screen) -> String {
             out += &field(
                 screen,
                 "Counted:",
-                &format!("{counts} (in the IPAMHandle object)"),
+                &format!("{counts} (according to the IPAMHandle object)"),
             );
         }
     }
@@ -122,10 +124,10 @@ fn node_text(
     let name = cache.node_text(node);
     let state = match cache.node(node) {
         Lookup::Seen(()) => "exists",
-        Lookup::Absent => "deleted (the Node object does not exist)",
-        Lookup::Unsure => "unknown (the Node object may or may not exist)",
+        Lookup::Absent => "was deleted (its Node object does not exist)",
+        Lookup::Unsure => "may or may not exist",
     };
-    let mut out = field(screen, "Node:", &format!("{name}: {state}"));
+    let mut out = field(screen, "Node:", &format!("{name} {state}"));
     let blocks: Vec<String> = cache
         .owned_blocks(node)
         .map(|(cidr, _)| cidr.to_string())
@@ -165,7 +167,7 @@ fn address_table(addresses: &[ExplainedAddress], screen: &Screen) -> String {
         column("VERDICT", 0),
         column("RULE", 1),
         column("OWNER", 2),
-        column("RELEASED", 3),
+        column("RELEASE", 3),
     ]);
     for a in addresses {
         table.row([

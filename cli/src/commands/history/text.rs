@@ -135,7 +135,7 @@ fn times(span: &Span) -> [String; 2] {
     let from = span.tenancy.from.map_or("unknown".into(), shown);
     let last_seen = shown(span.last_seen);
     let end = match span.until {
-        None => format!("not by {last_seen}"),
+        None => format!("not as of {last_seen}"),
         Some(until) if until.date_naive() == span.last_seen.date_naive() => {
             format!("{last_seen} to {}", until.format("%H:%M:%SZ"))
         }
@@ -158,8 +158,8 @@ pub(super) fn answer(
     let names = Vec::from_iter(possible.iter().map(|span| holder(span))).join(", or ");
     let who = match answer {
         Answer::Owner | Answer::Candidates { or_nobody: false } => names,
-        Answer::Candidates { or_nobody: true } => format!("{names}, or nobody"),
-        Answer::Nobody => "nobody".into(),
+        Answer::Candidates { or_nobody: true } => format!("{names}, or not allocated"),
+        Answer::Nobody => "not allocated".into(),
         Answer::Unknown(_) if possible.is_empty() => "unknown".into(),
         Answer::Unknown(_) => format!("unknown, possibly {names}"),
     };
@@ -179,7 +179,7 @@ pub(super) fn answer(
     let before = spans.iter().rfind(|span| span.is_before(time));
     let after = spans.iter().find(|span| span.is_after(time));
     let mut table = TextTable::new([
-        column("HAD IT", 0),
+        column("WHEN", 0),
         column("OWNER", 0),
         column("NODE", 3),
         column("FROM", 1),

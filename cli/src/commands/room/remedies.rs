@@ -84,15 +84,15 @@ fn describe_limit(key: &Key, names: &Affected, is_full: bool) -> Option<String> 
     let Key { limit, reason, .. } = key;
     let (noun, has, each) = match names.count {
         1 => ("Node", "has", ""),
-        _ => ("Nodes", "have", " on each node"),
+        _ => ("Nodes", "have", ". This happens on each node"),
     };
     let nodes = format!("{noun} {}", names.phrase(2));
     match key.standing {
         Standing::RunsOut if is_full => Some(format!(
-            "{nodes} {has} no address left for a new pod ({limit}). Cause{each}: {reason}."
+            "{nodes} {has} no address left for a new pod ({limit}){each} because {reason}."
         )),
         Standing::RunsOut => Some(format!(
-            "{nodes} can run out of addresses ({limit}). Expected cause{each}: {reason}."
+            "{nodes} can run out of addresses ({limit}){each} when {reason}."
         )),
         Standing::Borrows => Some(format!(
             "{nodes} cannot claim another block ({limit}), so new pods must borrow addresses \

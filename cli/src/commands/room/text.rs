@@ -32,7 +32,7 @@ fn node_table(rows: &[RoomOfNode], screen: &Screen) -> String {
         number("CLAIMABLE", DETAIL),
         number("BORROWABLE", MINOR_DETAIL),
         number("PODS", ESSENTIAL),
-        column("LIMIT", ALWAYS),
+        column("LIMITED BY", ALWAYS),
         number("BLOCKS", WIDE),
         column("POOLS", WIDE),
     ]);
@@ -83,7 +83,7 @@ fn namespace_table(rows: &[RoomOfNamespace], screen: &Screen) -> String {
         column("NAMESPACE", ALWAYS),
         column("FAMILY", ALWAYS),
         number("ROOM", ALWAYS),
-        column("NAMED POOLS", ESSENTIAL),
+        column("REQUESTED POOLS", ESSENTIAL),
     ]);
     for row in rows {
         table.row([
@@ -104,7 +104,8 @@ fn limited<T>(rows: &[T], limit: usize, table: impl Fn(&[T]) -> String) -> Strin
     } else if limit == 0 || all <= limit {
         table(rows)
     } else {
-        table(&rows[..limit]) + &format!("{limit} of {all} rows shown; --limit 0 shows all.\n")
+        table(&rows[..limit])
+            + &format!("Showing {limit} of {all} rows (use --limit 0 to list all).\n")
     }
 }
 

@@ -163,12 +163,17 @@ pub(super) fn text(a: &AddressAssignment) -> String {
     }
     let why = one_line(a.why.as_deref().unwrap_or_default());
     let mut out = match a.state {
-        AssignmentState::Unknown => return format!("the state of {ip} is unknown: {why}\n"),
+        AssignmentState::Unknown => return format!("the state of {ip} is unknown ({why})\n"),
         AssignmentState::NotAssigned => return format!("{ip} is not assigned\n"),
         AssignmentState::Cooling => {
-            return format!("{ip} is in its cooldown: released, but not yet available\n");
+            return format!(
+                "{ip} was released and is in its cooldown, so it is not available yet\n"
+            );
         }
-        AssignmentState::Leaked => format!("IP {ip} is leaked: {why}\n"),
+        AssignmentState::Leaked => format!(
+            "IP {ip} is leaked because {}\n",
+            crate::verdict_text::clause(&why)
+        ),
         AssignmentState::InUse => format!("IP {ip} is in use\n"),
     };
     let handle = one_line(a.handle.as_deref().unwrap_or("<none>"));

@@ -124,8 +124,8 @@ pub(super) fn text(borrowed: &Borrowed, screen: &Screen) -> String {
             "Note: {} borrowed.",
             quantity(
                 borrowed.without_node,
-                "allocation records no node, so it is unknown whether it is",
-                "allocations record no node, so it is unknown whether they are"
+                "allocation does not record a node, so it is unknown whether it is",
+                "allocations do not record a node, so it is unknown whether they are"
             )
         );
         out.push('\n');

@@ -141,8 +141,11 @@ fn details(name: &str, status: &Reported) -> Vec<String> {
     );
     for bad in status.bad_conditions() {
         lines.push(format!(
-            "Condition {} on {name} has been {} since {}: {}",
-            bad.name, bad.status, bad.since, bad.message
+            "Condition {} on {name} has been {} since {}. {}",
+            bad.name,
+            bad.status,
+            bad.since,
+            crate::steps::sentence(&bad.message, '.')
         ));
     }
     if status.leader

@@ -295,7 +295,7 @@ async fn commands_use_v3_after_a_migration_and_never_unlock_v1() {
         &old,
         "explain 10.48.7.0",
         0,
-        &["in-use: reported by its pod"],
+        &["in-use, because its pod reports the address"],
     );
     expect(&old, "unlock", 0, &["was not locked"]);
     for command in writes {

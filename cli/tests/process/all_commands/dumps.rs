@@ -135,8 +135,9 @@ fn check_exits_with_0_without_problems() {
         &items.filter_map(without_problem).collect::<Vec<_>>(),
     )));
     // The example has the address of a load balancer, and no Services.
-    let last = "Check incomplete; found 0 problems. Not evaluated: 1 address of Services that \
-                were not read. Also, 1 pod is waiting for an IP address. Run `ipamctl doctor`.";
+    let last = "Check incomplete; found 0 problems. Not evaluated: 1 address allocated to \
+                Services, which were not read. Also, 1 pod is waiting for an IP address. \
+                Run `ipamctl doctor`.";
     assert_eq!(
         (code, without_files(&out).lines().last()),
         (Some(0), Some(last)),

@@ -167,7 +167,7 @@ fn agrees_with_the_full_read(kubeconfig: &str, commands: &[&str], is_narrow: boo
         let [(out, code, was_narrow), full] = both.map(end);
         assert_eq!(was_narrow, is_narrow, "{command}");
         assert!(
-            !is_narrow || !out.contains("any running pod or node\n"),
+            !is_narrow || !out.contains("pod or node reports the address\n"),
             "{out}"
         );
         // A narrow read lists no Events, and says so.
@@ -176,7 +176,7 @@ fn agrees_with_the_full_read(kubeconfig: &str, commands: &[&str], is_narrow: boo
             ", and no Event reports a failed sandbox",
         );
         assert_eq!(
-            (out.replace(" that was read", ""), code, false),
+            (out.replace(" (only some were read)", ""), code, false),
             full,
             "{command}"
         );
@@ -272,7 +272,7 @@ async fn scripts_get_everything(lab: &Lab) {
     assert_eq!(list["items"][0]["waitingPods"], json!(["ns/wants-it"]));
     assert!(list["reportedBy"].to_string().contains("far-twin"), "{out}");
     let (out, ..) = answer(&lab.kubeconfig, "explain ns/p-10.60.0.8 -o yaml");
-    assert!(out.contains("reported by pod ns/far-twin"), "{out}");
+    assert!(out.contains("pod ns/far-twin reports the address"), "{out}");
     let (out, ..) = answer(&lab.kubeconfig, "explain ns/p-10.60.0.9 -o name");
     assert_eq!(out, "ip/10.60.0.9\nip/10.60.0.32\n");
 }

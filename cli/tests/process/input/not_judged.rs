@@ -257,8 +257,7 @@ async fn a_cluster_that_lists_no_pod_is_not_called_clean() {
         let mut args: Vec<&str> = command.split(' ').collect();
         args.extend(["--kubeconfig", &lab.kubeconfig]);
         let (out, err, status) = run(&args);
-        let want =
-            "anything that depends on objects of kind Pod, because the cluster returned none.\n";
+        let want = "anything that depends on Pod objects, because the cluster returned none.\n";
         assert!(out.ends_with(want), "{command}: {out}{err}");
         assert!(
             err.contains("the API server returned no pods"),

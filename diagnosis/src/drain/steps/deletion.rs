@@ -47,8 +47,8 @@ impl Plan<'_> {
         let cidr = self.pool.cidr;
         let check = format!(
             "Check that no CNI configuration file on a node lists the pool, because this command \
-             cannot read those files. Also consider that after the deletion, pod traffic to {cidr} \
-             is no longer exempt from natOutgoing."
+             cannot read those files. After you delete the pool, pod traffic to {cidr} \
+             will no longer be exempt from natOutgoing."
         );
         let mut steps = Vec::from_iter(self.investigate_hanging_pods(KEEP_THE_POOL));
         steps.push(step(check, []));

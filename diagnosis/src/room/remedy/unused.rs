@@ -138,7 +138,10 @@ impl<'a> Unused<'a> {
         }
         let leaked = quantity(self.leaks.len(), "address is", "addresses are");
         match self.leaks.iter().map(|leak| leak.fate).max() {
-            Some(fate) if releases => evidence.push(format!("{leaked} leaked: {}", fate.reason())),
+            Some(fate) if releases => {
+                let reason = crate::step::capitalized(fate.reason());
+                evidence.push(format!("{leaked} leaked. {reason}"));
+            }
             Some(_) if !frees_blocks => {
                 evidence.push(format!(
                     "{leaked} leaked, but releasing leaks would not free enough addresses"
