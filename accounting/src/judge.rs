@@ -256,28 +256,28 @@ impl Verdict {
     /// Returns the reason as text for people.
     pub fn reason(self) -> &'static str {
         match self {
-            Verdict::Cooling => "released, and available again after its cooldown",
+            Verdict::Cooling => "it was released but is not available again yet",
             Verdict::InUse(why) => match why {
-                InUse::HostReserved => "reserved by a Windows host",
-                InUse::ReportedByPod => "reported by its pod",
-                InUse::ReportedByOther => "reported by a pod to which it is not allocated",
-                InUse::ReportedByNode => "reported by a node as its tunnel address",
-                InUse::TunnelOfLiveNode => "tunnel address of an existing node",
+                InUse::HostReserved => "it is reserved by a Windows host",
+                InUse::ReportedByPod => "its pod reports the address",
+                InUse::ReportedByOther => "a pod other than its owner reports the address",
+                InUse::ReportedByNode => "a node reports it as its tunnel address",
+                InUse::TunnelOfLiveNode => "it is the tunnel address of an existing node",
                 InUse::VmExists => "its VM exists",
                 InUse::VmiExists => "its VM instance exists",
                 InUse::NotReportedYet => "its pod has not reported its addresses yet",
-                InUse::ServiceExists => "load-balancer address of an existing Service",
+                InUse::ServiceExists => "it is the load balancer address of an existing Service",
             },
             Verdict::Leaked(leak) => leak.reason(),
             Verdict::Unknown(why) => match why {
-                Unknown::NoOwner => "the allocation names no pod, tunnel or VM as its owner",
+                Unknown::NoOwner => "its recorded owner is not a pod, tunnel or VM",
                 Unknown::NodeUnsure => "it is uncertain whether its node exists",
-                Unknown::VmNameless => "the allocation does not name its VM",
+                Unknown::VmNameless => "the allocation does not identify its VM",
                 Unknown::VmUnsure => "it is uncertain whether its VM exists",
                 Unknown::PodUnsure => "it is uncertain whether its pod exists",
                 Unknown::PodUnclear => "its pod cannot be decoded completely",
                 Unknown::NetworksUnreported => {
-                    "its pod asks for further networks, and has not reported their addresses"
+                    "its pod requests additional networks and has not reported their addresses"
                 }
             },
         }
@@ -319,7 +319,7 @@ impl Leak {
     /// Returns the reason as text for people.
     pub fn reason(self) -> &'static str {
         match self {
-            Leak::NodeGone => "tunnel address of a departed node",
+            Leak::NodeGone => "it is the tunnel address of a deleted node",
             Leak::VmGone => "its VM and VM instance do not exist",
             Leak::PodGone => "its pod does not exist",
             Leak::PodFinished(Finished::Succeeded) => "its pod has finished (Succeeded)",
@@ -330,13 +330,13 @@ impl Leak {
             Leak::PodOtherNode => "its pod runs on another node",
             Leak::PodOtherAddress => "its pod reports other addresses",
             Leak::PodUnscheduled => {
-                "its node has departed, and the pod of that name has neither a node nor an address"
+                "its node was deleted, and the current pod with that name has no node or address"
             }
             Leak::PodRecreated => {
-                "allocated more than 10 minutes before the pod of that name was created, \
-                 and that pod reports no address"
+                "it was allocated more than 10 minutes before its pod was recreated, \
+                 and the new pod reports no address"
             }
-            Leak::SandboxReplaced => "left by a failed attempt to start its pod",
+            Leak::SandboxReplaced => "it was left behind by a failed attempt to start its pod",
         }
     }
 }

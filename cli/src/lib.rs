@@ -64,7 +64,6 @@ pub mod snapshot;
 mod steps;
 mod target;
 mod user;
-mod verdict_text;
 mod waiting;
 mod watch;
 mod write_guard;

@@ -22,8 +22,7 @@ use crate::snapshot::Loaded;
 /// Maximum number of pods that are named for an address.
 const MAX_NAMED_PODS: usize = 10;
 /// The `reason` of a pod for which IPAM has room. Scripts compare it, so only the text says more.
-const HAS_ROOM: &str =
-    "IPAM has free addresses for the pod, so the pod is waiting for something else";
+const HAS_ROOM: &str = "IPAM has free addresses for the pod, so it waits for something else";
 
 /// A pod that waits for an address.
 #[derive(Clone, Debug, Serialize, JsonSchema)]

@@ -155,7 +155,7 @@ fn list(rows: &[RepairResult], screen: &Screen) -> String {
             message,
         } = row;
         let result = result.as_str();
-        screen.fold(&format!("{result} [{kind}] {object}: {message}"), 0)
+        screen.fold(&format!("{result}: {kind}: {object}: {message}"), 0)
     };
     rows.iter().map(line).collect()
 }

@@ -323,7 +323,7 @@ fn steps_that_name_one_pod_do_not_forget_the_others() {
 #[test]
 fn the_released_reason_of_stuck_stays_unless_an_event_contradicts_it() {
     let wording = wording!();
-    let released = "IPAM has free addresses for the pod, so the pod is waiting for something else";
+    let released = "IPAM has free addresses for the pod, so it waits for something else";
     let cluster = || roomy().waiting("w", "a");
     for (cluster, is_released) in [
         (cluster(), true),

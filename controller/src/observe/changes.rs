@@ -79,10 +79,7 @@ impl Observer {
         set(ConditionType::ClockInStep, clocks.status, clocks.message);
         let empty = empty_kinds(state.view.cache.empty_kinds());
         set(ConditionType::EmptyKind, empty.status, empty.message);
-        let denied = self.counters.forbidden.iter();
-        let forbidden: Vec<String> = denied
-            .map(|(action, failure)| denial_message(action.as_str(), failure))
-            .collect();
+        let forbidden: Vec<String> = self.counters.forbidden.values().cloned().collect();
         set(
             ConditionType::WritesPermitted,
             forbidden.is_empty(),
@@ -330,15 +327,6 @@ impl Observer {
             _ => {}
         }
     }
-}
-
-/// Describes a forbidden action for the condition `WritesPermitted`. `failure` is the text for the
-/// log. If it quotes the API server's response, only the response is kept.
-fn denial_message(action: &str, failure: &str) -> String {
-    let response = failure
-        .split_once("forbidden by the datastore: ")
-        .map_or(failure, |(_, response)| response);
-    format!("the operator lacks a permission for its `{action}` action ({response})")
 }
 
 /// Returns the message of the condition `Paused`.

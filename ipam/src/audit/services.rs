@@ -38,7 +38,7 @@ pub(super) fn used_cluster_ips(
             continue;
         }
         let others = others.join(" and ");
-        let message = format!("is the {noun} of {service}, and reported by {others}");
+        let message = format!("is the {noun} of {service}, but is also used by {others}");
         let object = ObjectName::of_address(ip);
         findings.push(AnyFinding {
             pods: reporting_pods(cluster, ip),

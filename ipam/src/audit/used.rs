@@ -193,7 +193,7 @@ impl UsageCheck<'_> {
         if foreign && let [reporter] = self.cluster.reporter_names(allocation.ip).as_slice() {
             let owner = self.describe_owner(slot);
             let hint = self.fixed_address_hint(allocation.ip);
-            let message = format!("reported by {reporter}, allocated to {owner}{hint}");
+            let message = format!("used by {reporter}, but allocated to {owner}{hint}");
             findings.insert(
                 Finding::of_address(FindingKind::UsedByOther, allocation.ip, message)
                     .with_pods(reporting_pods(self.cluster, allocation.ip)),
@@ -232,7 +232,8 @@ impl UsageCheck<'_> {
                 let is_ours = self.space.pools.contains(ip) || cluster.blocks_with(ip).count() > 0;
                 if is_ours && !users.is_empty() && !is_only_announced(cluster, ip) {
                     let users = Reporter::join(&users, " and ");
-                    let message = format!("is the address of node {name}, and reported by {users}");
+                    let message =
+                        format!("is the address of node {name}, but is also used by {users}");
                     let finding = Finding::of_address(FindingKind::NodeAddressUsed, ip, message);
                     findings.insert(finding.with_pods(reporting_pods(self.cluster, ip)));
                 }
@@ -370,7 +371,7 @@ impl UsageCheck<'_> {
                 |slot| format!("allocated to {}", self.describe_owner(slot)),
             );
             let message = format!(
-                "reported by {}, {owner}{}",
+                "used by {} ({owner}){}",
                 self.join_reporters(ip),
                 self.fixed_address_hint(ip)
             );
@@ -397,13 +398,13 @@ impl UsageCheck<'_> {
             || self.is_only_of_foreign_nodes(ip)
             || self.is_only_secondary(ip);
         let finding = if !bypasses {
-            let message = format!("reported by {}, not allocated", self.join_reporters(ip));
+            let message = format!("used by {}, but not allocated", self.join_reporters(ip));
             Finding::of_address(FindingKind::UsedUnallocated, ip, message)
         } else if self.snapshot.capacity.reserved().contains(ip) {
             return None;
         } else {
             let reporters = self.join_reporters(ip);
-            let message = format!("reported by {reporters}, which bypasses IPAM, and not reserved");
+            let message = format!("used by {reporters}, which bypasses IPAM, but not reserved");
             Finding::of_address(FindingKind::UsedUnreserved, ip, message)
         };
         Some(finding.with_pods(reporting_pods(self.cluster, ip)))
@@ -440,7 +441,7 @@ impl UsageCheck<'_> {
             }
             None => "outside all pools".into(),
         };
-        let message = format!("reported by {}, and {place}", self.join_reporters(ip));
+        let message = format!("used by {}, but {place}", self.join_reporters(ip));
         let finding = Finding::of_address(FindingKind::OutsidePools, ip, message);
         Some(finding.with_pods(reporting_pods(self.cluster, ip)))
     }

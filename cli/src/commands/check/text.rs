@@ -15,7 +15,6 @@ use super::remedies::{AddressRemedy, FindingRemedy};
 use super::{CheckItem, Checked, CheckedAllocation, is_shown};
 use crate::output::{Screen, TextTable, WIDE, folded, number, text as column};
 use crate::steps::{StepPrinter, sentence};
-use crate::verdict_text::clause;
 
 /// Number of rows of each list on a terminal.
 const ROWS_ON_A_TERMINAL: usize = 10;
@@ -154,7 +153,7 @@ impl<'a> Layout<'a> {
             table.row([
                 row.count.to_string(),
                 (*rule).into(),
-                clause(meaning_of_rule(row.verdict)),
+                meaning_of_rule(row.verdict).into(),
             ]);
         }
         let mut text = table.render(self.screen);
@@ -259,7 +258,7 @@ impl<'a> Layout<'a> {
         let severity = finding.kind.severity();
         let kind = finding.kind.name();
         let line = format!(
-            "{severity} [{kind}] {}: {}",
+            "{severity}: {kind}: {}: {}",
             finding.object, finding.message
         );
         self.screen.fold(&line, 0)
@@ -382,7 +381,7 @@ impl CheckItem {
             advice,
             ..
         } = self;
-        let finding = screen.fold(&format!("{severity} [{kind}] {object}: {message}"), 0);
+        let finding = screen.fold(&format!("{severity}: {kind}: {object}: {message}"), 0);
         finding + &screen.fold(&format!("Fix: {advice}"), 4)
     }
 }

@@ -10,7 +10,6 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::output::{Item, Screen, as_optional_text, as_text, is_zero};
-use crate::verdict_text::with_reason;
 
 /// Another address that is released only together with the explained one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
@@ -170,7 +169,11 @@ impl ExplainedAddress {
         let rule = self
             .rule
             .map_or_else(String::new, |rule| format!(" (rule {rule})"));
-        let verdict = with_reason(self.verdict, &self.why);
+        let verdict = if self.used_by.is_empty() {
+            format!("{}, because {}", self.verdict, self.why)
+        } else {
+            format!("{}, but {}", self.verdict, self.why)
+        };
         line("Verdict:", &format!("{verdict}{rule}"));
         for (i, fact) in self.evidence.iter().enumerate() {
             line(if i == 0 { "Evidence:" } else { "" }, fact);
@@ -180,7 +183,7 @@ impl ExplainedAddress {
             ("Same sandbox:", &self.others_of_sandbox),
         ] {
             for (i, other) in others.iter().enumerate() {
-                let text = format!("{} is {}", other.ip, with_reason(other.verdict, other.why));
+                let text = format!("{} is {}, because {}", other.ip, other.verdict, other.why);
                 line(if i == 0 { label } else { "" }, &text);
             }
         }

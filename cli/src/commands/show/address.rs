@@ -170,10 +170,7 @@ pub(super) fn text(a: &AddressAssignment) -> String {
                 "{ip} was released and is in its cooldown, so it is not available yet\n"
             );
         }
-        AssignmentState::Leaked => format!(
-            "IP {ip} is leaked because {}\n",
-            crate::verdict_text::clause(&why)
-        ),
+        AssignmentState::Leaked => format!("IP {ip} is leaked because {why}\n"),
         AssignmentState::InUse => format!("IP {ip} is in use\n"),
     };
     let handle = one_line(a.handle.as_deref().unwrap_or("<none>"));

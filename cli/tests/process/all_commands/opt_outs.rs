@@ -128,7 +128,7 @@ async fn keeps_objects_of_reports_and_repairs(lab: &Lab) {
     assert_eq!(gone, ["10.48.39.205"], "{text}");
     let text = lab.session(&["repair --yes --wait 0s", "unlock"]);
     assert!(
-        text.contains("repaired [affinity-without-block] BlockAffinity/node-b")
+        text.contains("repaired: affinity-without-block: BlockAffinity/node-b")
             && !text.contains("node-c"),
         "{text}"
     );

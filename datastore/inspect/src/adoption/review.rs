@@ -235,11 +235,12 @@ fn finding_of(case: &Case, mut finding: AnyFinding) -> Option<AnyFinding> {
     }
     let users = Vec::from_iter(case.users.iter().map(ToString::to_string)).join(" and ");
     finding.message = match &case.holder {
-        Some(holder) => format!("reported by {users}, allocated to {holder}"),
+        Some(holder) if is_shared => format!("used by {users} (allocated to {holder})"),
+        Some(holder) => format!("used by {users}, but allocated to {holder}"),
         None if case.needs_only_reservation() => {
-            format!("reported by {users}, which bypasses IPAM, and not reserved")
+            format!("used by {users}, which bypasses IPAM, but not reserved")
         }
-        None => format!("reported by {users}, not allocated"),
+        None => format!("used by {users}, but not allocated"),
     };
     finding.pods = pods;
     Some(finding)

@@ -68,14 +68,14 @@ fn only_a_pod_that_is_seen_without_a_sandbox_disproves_its_finding() {
     assert_eq!(corrected(&alone, &unallocated, &alone.objects), [""; 0]);
     assert_eq!(
         corrected(&alone, &unallocated, &[]),
-        ["used-unallocated: reported by pod ns/db, not allocated"]
+        ["used-unallocated: used by pod ns/db, but not allocated"]
     );
 
     let twice = [FindingKind::UsedUnallocated, FindingKind::UsedTwice];
     let shared = Cluster::new([without_sandbox("db"), pod("web", &[IP])]);
     assert_eq!(
         corrected(&shared, &twice, &shared.objects),
-        ["used-unallocated: reported by pod ns/web, not allocated"]
+        ["used-unallocated: used by pod ns/web, but not allocated"]
     );
     let doubled = Cluster::new([pod("db", &[IP]), pod("web", &[IP])]);
     assert_eq!(
@@ -85,7 +85,7 @@ fn only_a_pod_that_is_seen_without_a_sandbox_disproves_its_finding() {
     let tripled = Cluster::new([without_sandbox("old"), pod("db", &[IP]), pod("web", &[IP])]);
     assert_eq!(
         corrected(&tripled, &[FindingKind::UsedTwice], &tripled.objects),
-        ["used-twice: reported by pod ns/db and pod ns/web, not allocated"]
+        ["used-twice: used by pod ns/db and pod ns/web, but not allocated"]
     );
 }
 
@@ -105,7 +105,7 @@ fn a_pod_of_another_plugin_needs_a_reservation_and_no_allocation() {
     let cluster = Cluster::new([with_multus(pod("alien", &[IP]), IP)]);
     assert_eq!(
         corrected(&cluster, &[FindingKind::UsedUnallocated], &cluster.objects),
-        ["used-unreserved: reported by pod ns/alien, which bypasses IPAM, and not reserved"]
+        ["used-unreserved: used by pod ns/alien, which bypasses IPAM, but not reserved"]
     );
 }
 
