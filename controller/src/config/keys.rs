@@ -193,7 +193,7 @@ keys! {
     "log.format" ValueKind::OneOf(&["text", "json"]), "text", restart, Some("log-format"),
         "Log format.";
     "log.tenancies" ValueKind::Flag, "false", restart, Some("log-tenancies"),
-        "Log the owner of each allocation that ends, for `ipamctl history ADDRESS`. Applies to \
+        "Log the owner of each allocation that ends, for the `history` command. Applies to \
          every replica, mode and log level. Ignored with --load.";
     "server.listen" ValueKind::Endpoint(false), "127.0.0.1:9094", restart, Some("listen"),
         "Listen address for metrics and health probes.";

@@ -118,7 +118,7 @@ async fn inherited_zero_is_reported_once_until_its_advice_is_followed() {
         for texts in [condition.collect(), log.lines(WARNING), lab.warnings()] {
             assert_eq!(texts.len(), 1, "{texts:?}");
             assert!(texts[0].contains("set gc.leakGracePeriod"), "{texts:?}");
-            assert!(texts[0].contains(&format!("to {grace} to {purpose}")));
+            assert!(texts[0].contains(&format!("To {purpose} to {grace}")));
         }
 
         lab.configure_operator(grace).await;

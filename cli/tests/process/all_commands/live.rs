@@ -29,7 +29,15 @@ use crate::support::shell::{
 fn as_on_a_cluster(text: &str) -> String {
     let waiting = " Also, 1 pod is waiting for an IP address. Run `ipamctl doctor`.";
     let text = without_files(text).replace(waiting, "");
+    let sentence = |fate: Fate| {
+        let (first, rest) = fate.reason().split_at(1);
+        first.to_uppercase() + rest
+    };
     text.replace(Fate::UnknownOperator.reason(), Fate::NoOperator.reason())
+        .replace(
+            &sentence(Fate::UnknownOperator),
+            &sentence(Fate::NoOperator),
+        )
 }
 
 fn reads(lab: &Lab) {

@@ -242,7 +242,7 @@ async fn narrow_and_full_reads_agree() {
     let (out, ..) = answer(&lab.kubeconfig, "show --ip 10.60.0.16");
     assert!(out.starts_with("IP 10.60.0.16 is in use"), "{out}");
     let (out, ..) = answer(&lab.kubeconfig, "explain k8s-pod-network.dead0000");
-    assert!(out.contains("(in the IPAMHandle object)"), "{out}");
+    assert!(out.contains("according to the IPAMHandle object"), "{out}");
 
     let lister = lister(&lab.plane).await;
     for command in [

@@ -148,7 +148,7 @@ async fn each_stage_of_an_installation_is_recognised() {
     operator_is(&lab, "not-checked", &[]).worded(&wording);
 
     serve_status(&lab).await;
-    operator_is(&lab, "problem", &["operator-stopped"]).mentions(&["may not update ipamblocks"]);
+    operator_is(&lab, "problem", &["operator-stopped"]).mentions(&["May not update ipamblocks"]);
 
     install(&lab, enforce);
     serve_leaks(&lab, Some("2026-01-01T11:59:00Z")).await;

@@ -231,7 +231,7 @@ fn an_error_without_a_kind_spares_the_kinds_that_have_a_whole_file() {
     assert_eq!((line, status), last_line("check", Path::new(GROUPS[0])));
     let (line, _) = check_bundle(&diags("case", "more/pods.yaml", UNREACHABLE));
     assert!(
-        line.contains("kind Pod, which may be missing from the dump. Also"),
+        line.contains("on Pod objects, which may be missing from the dump. Also"),
         "{line}"
     );
     // A file with a longer name may be one of several parts.
