@@ -226,7 +226,7 @@ impl Waiting {
             .iter()
             .filter(|pod| pod.is_stuck && !pod.is_shortage)
             .count();
-        let why = format!("{stuck} stuck, and no Events are available to show why");
+        let why = format!("{stuck} stuck, and the cause is unknown because no Events were read");
         (lacks_events && stuck > 0).then(|| Gap::new(Area::Pods, why))
     }
 

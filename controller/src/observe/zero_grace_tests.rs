@@ -118,7 +118,10 @@ async fn inherited_zero_is_reported_once_until_its_advice_is_followed() {
         for texts in [condition.collect(), log.lines(WARNING), lab.warnings()] {
             assert_eq!(texts.len(), 1, "{texts:?}");
             assert!(texts[0].contains("set gc.leakGracePeriod"), "{texts:?}");
-            assert!(texts[0].contains(&format!("To {purpose} to {grace}")));
+            let start = format!("To {purpose} ");
+            let mut sentences = texts[0].split(". ");
+            let advice = sentences.find(|sentence| sentence.starts_with(&start));
+            assert!(advice.expect("advice").contains(&format!("to {grace}")));
         }
 
         lab.configure_operator(grace).await;

@@ -146,8 +146,8 @@ impl Cause {
                 refusal.as_ref(),
             ),
             Self::EventsUnread => Wording::new(
-                "IPAM has free addresses. No Events are available, so the cause is unknown",
-                format!("{FREE}. No Events are available, so the cause is unknown"),
+                "IPAM has free addresses. No Events were read, so the cause is unknown",
+                format!("{FREE}. No Events were read, so the cause is unknown"),
             )
             .with_unseen_configuration(),
             Self::Uncertain(uncertainty) => Wording::alike(uncertainty.to_string()),

@@ -317,7 +317,7 @@ impl NodeCheck<'_> {
         });
         if let count @ 1.. = borrowed.count() {
             let message = format!(
-                "cannot claim another IPv{} block, so its pods use {}",
+                "cannot claim a new IPv{} block, so its pods use {}",
                 family.number(),
                 quantity(count, "borrowed address", "borrowed addresses")
             );

@@ -107,7 +107,7 @@ impl<'a> Outlook<'a> {
             }
             (Fate::Calico, _) => "by calico-kube-controllers, after its grace period".into(),
             (Fate::CalicoAgeUnknown | Fate::CalicoLate, _) => {
-                format!("uncertain, because {}", leak.fate.reason())
+                format!("uncertain ({})", leak.fate.reason())
             }
             (Fate::UnreadOperator, Some(time)) => {
                 format!("only if the operator is working, {time}")

@@ -95,7 +95,7 @@ fn describe_limit(key: &Key, names: &Affected, is_full: bool) -> Option<String> 
             "{nodes} can run out of addresses ({limit}){each} when {reason}."
         )),
         Standing::Borrows => Some(format!(
-            "{nodes} cannot claim another block ({limit}), so new pods must borrow addresses \
+            "{nodes} cannot claim a new block ({limit}), so new pods must borrow addresses \
              from other blocks."
         )),
         Standing::Fine => None,

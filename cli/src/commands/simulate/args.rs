@@ -31,8 +31,9 @@ const MAX_BLOCKS: usize = 600_000;
     after_long_help = "\
 Changes to pools, reservations and settings apply first, followed by waiting pods, new nodes \
      and added pods. If new pools and reservations are safe to create, the commands are printed. \
-     The exit status is 2 if they are unsafe, if a pod or tunnel gets no address, or if `check` \
-     would report a new pool finding. For a planned cluster, it is 2 if no block size works."
+     The exit status is 2 if a new pool or reservation is unsafe, or if a pod or tunnel gets no \
+     address. It is also 2 if the changes cause a finding about a pool. For a planned cluster, the \
+     exit status is 2 if no block size works."
 )]
 pub struct SimulateArgs {
     /// Number of nodes to add, at most 10000.

@@ -172,7 +172,7 @@ fn agrees_with_the_full_read(kubeconfig: &str, commands: &[&str], is_narrow: boo
         );
         // A narrow read lists no Events, and says so.
         let out = out.replace(
-            ". No Events are available, so the cause is unknown",
+            ". No Events were read, so the cause is unknown",
             ", and no Event reports a failed sandbox",
         );
         assert_eq!(

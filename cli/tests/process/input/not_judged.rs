@@ -241,7 +241,7 @@ fn an_error_without_a_kind_spares_the_kinds_that_have_a_whole_file() {
     }
     let (line, _) = check_bundle(&parts);
     assert!(
-        line.contains("kind Pod, which may be missing from the dump. Also"),
+        line.contains("on Pod objects, which may be missing from the dump. Also"),
         "{line}"
     );
 }

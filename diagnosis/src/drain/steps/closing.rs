@@ -51,7 +51,7 @@ impl Plan<'_> {
             && configs.iter().any(|config| config.kind == CONFIG_MAP)
             && configs.iter().all(|config| config.pools.is_some());
         let description = "Check that no CNI configuration lists the pool in ipv4_pools or \
-            ipv6_pools. This command could not read all of them, so look in /etc/cni/net.d on the \
+            ipv6_pools. Some configurations could not be read, so look in /etc/cni/net.d on the \
             nodes and in the NetworkAttachmentDefinitions. If a configuration lists the pool, \
             change it now. Otherwise, new pods that use that configuration will not start.";
         (!are_seen && self.pool.allows(Use::Workload)).then(|| step(description, []))

@@ -89,7 +89,7 @@ impl Stage<'_> {
             return Step::achieving(self.steps.clone(), achieves);
         };
         last.effect = Some(achieves.into());
-        let added = Step::achieving(self.steps.clone(), "takes effect only after the next step");
+        let added = Step::achieving(self.steps.clone(), "helps only after the next step");
         [added, naming].concat()
     }
 }
