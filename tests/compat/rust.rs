@@ -10,7 +10,7 @@
 // The `api.rs` of a release repeats nearly all checks of its predecessor. So only the newest is
 // compiled, with those earlier checks that it lacks.
 #[rustfmt::skip]
-#[path = "releases/72cbb22/api.rs"]
+#[path = "releases/08f7333/api.rs"]
 mod api;
 #[rustfmt::skip]
 mod earlier_api;
@@ -36,3 +36,4 @@ release!(release_6dc34e5, "releases/6dc34e5");
 release!(release_8cd50bc, "releases/8cd50bc");
 release!(release_7c01091, "releases/7c01091");
 release!(release_72cbb22, "releases/72cbb22");
+release!(release_08f7333, "releases/08f7333");

@@ -99,25 +99,36 @@ fn ipamctl_looks_for_the_chart_of_each_recorded_release() {
     }
 }
 
+/// Returns the current names of a list of `names.txt`.
+fn names(list: &str) -> Vec<&'static str> {
+    match list {
+        "rule" => Verdict::all()
+            .map(Verdict::rule)
+            .chain(NOT_ADOPTED.map(Unadoptable::name))
+            .collect(),
+        "finding" => AnyFindingKind::all().map(AnyFindingKind::name).collect(),
+        "error" => ErrorClass::ALL.map(ErrorClass::as_str).to_vec(),
+        "problem" => ProblemKind::ALL.iter().map(|kind| kind.as_str()).collect(),
+        "relist" => [&Relist::ALL.map(Relist::as_str)[..], &[CONTRADICTED]].concat(),
+        _ => panic!("there is no list {list}"),
+    }
+}
+
 #[test]
 fn released_names_of_rules_findings_and_faults_still_exist() {
-    let mut names: BTreeSet<&str> = Verdict::all().map(Verdict::rule).collect();
-    names.extend(AnyFindingKind::all().map(AnyFindingKind::name));
-    names.extend(Relist::ALL.map(Relist::as_str));
-    names.extend(ProblemKind::ALL.iter().map(|kind| kind.as_str()));
-    names.insert(CONTRADICTED);
-    names.extend(ErrorClass::ALL.map(ErrorClass::as_str));
-    names.extend(NOT_ADOPTED.map(Unadoptable::name));
+    // The records up to 0.1.3 name no list, and contain no problems.
+    let unlisted = ["rule", "finding", "error", "relist"].map(names).concat();
+    let exists = |line: &str| match line.split_once(' ') {
+        Some((list, name)) => names(list).contains(&name),
+        None => unlisted.contains(&line),
+    };
     let files = recorded()
         .into_iter()
         .filter(|path| path.ends_with("names.txt"));
     let released: String = files
         .map(|path| read_to_string(path).expect("readable"))
         .collect();
-    assert!(released.contains("pod-gone\n"));
-    let lost: Vec<&str> = released
-        .lines()
-        .filter(|name| !names.contains(name))
-        .collect();
+    assert!(released.contains("finding used-unallocated\n"));
+    let lost: Vec<&str> = released.lines().filter(|line| !exists(line)).collect();
     assert!(lost.is_empty(), "restore these released names: {lost:?}");
 }
