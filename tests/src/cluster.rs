@@ -1,6 +1,6 @@
 //! A cluster with real controllers and without containers.
 //!
-//! The API server, the controller manager and the scheduler are those of Kubernetes. KWOK and
+//! The API server, the controller manager and the scheduler are those of Kubernetes.
 //! [`agents`] simulate the nodes: they assign addresses with the library as a network plugin does,
 //! and inject its [`faults`]. The Helm chart is installed, and [`operators`] runs the operator's
 //! program for each pod of its Deployment. Meanwhile, [`checker`] checks every write to etcd.
@@ -10,6 +10,7 @@
 pub mod agents;
 pub mod checker;
 pub mod disruptions;
+mod failure;
 pub mod faults;
 pub mod load;
 pub mod machines;
@@ -24,7 +25,7 @@ mod taints;
 pub mod view;
 pub mod writes;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -50,8 +51,6 @@ use crate::{repo, say};
 
 /// Interval at which waiting pods and the operator's processes are checked.
 const TICK: Duration = Duration::from_millis(200);
-/// Interval at which KWOK is reminded of pods that do not run yet.
-const REMINDER: Duration = Duration::from_secs(10);
 /// Maximum time for which a step waits for its condition.
 const DEADLINE: Duration = Duration::from_secs(180);
 
@@ -59,6 +58,8 @@ const DEADLINE: Duration = Duration::from_secs(180);
 struct Observers {
     clock: MonotonicClock,
     agents: Arc<Agents>,
+    /// The steps of the agents, which must not be cut short when a restore ends the observation.
+    steps: Mutex<JoinSet<()>>,
     checker: Mutex<Checker>,
     operators: Mutex<Operators>,
 }
@@ -68,22 +69,23 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Observers {
-    fn apply(&self, write: &Write, tasks: &mut JoinSet<()>) {
+    fn apply(&self, write: &Write) {
         lock(&self.checker).apply(self.clock.elapsed(), write);
         lock(&self.operators).apply(write);
-        self.agents.apply(write, tasks);
-        while let Some(ended) = tasks.try_join_next() {
+        let mut steps = lock(&self.steps);
+        self.agents.apply(write, &mut steps);
+        while let Some(ended) = steps.try_join_next() {
             ended.expect("no agent panics");
         }
     }
 
     /// Applies the writes `first`, and then those of etcd from `revision` on.
     async fn follow(self: Arc<Self>, etcd: Client, first: Vec<Write>, mut revision: u64) {
-        let (mut tasks, mut ticks) = (JoinSet::new(), interval(TICK));
-        first.iter().for_each(|write| self.apply(write, &mut tasks));
+        let mut ticks = interval(TICK);
+        first.iter().for_each(|write| self.apply(write));
         loop {
             ticks.tick().await;
-            writes::follow(&etcd, &mut revision, |write| self.apply(&write, &mut tasks)).await;
+            writes::follow(&etcd, &mut revision, |write| self.apply(&write)).await;
         }
     }
 
@@ -93,14 +95,6 @@ impl Observers {
             ticks.tick().await;
             lock(&self.checker).tick(self.clock.elapsed());
             lock(&self.operators).tick();
-        }
-    }
-
-    async fn remind(self: Arc<Self>) {
-        let mut reminders = interval(REMINDER);
-        loop {
-            reminders.tick().await;
-            self.agents.remind().await;
         }
     }
 }
@@ -114,14 +108,16 @@ pub struct TestCluster {
     /// API group of Calico's kinds.
     pub group: ApiGroup,
     observers: Arc<Observers>,
+    /// The folder with the logs of the control plane.
+    logs: PathBuf,
     /// Between the operator and the API server, if a scenario interrupts requests of the operator.
     proxy: OnceCell<Proxy>,
     /// Ends with the cluster.
     _tasks: JoinSet<()>,
     /// The tasks that observe the cluster. If one of them panics, the checker sees nothing any
     /// more.
-    observing: [AbortHandle; 3],
-    /// The controllers of Kubernetes and KWOK.
+    observing: [AbortHandle; 2],
+    /// The controllers of Kubernetes.
     _controllers: Vec<Process>,
 }
 
@@ -133,9 +129,10 @@ impl TestCluster {
         cluster
     }
 
-    /// Does the same as [`Self::start`], without the controllers of Kubernetes and KWOK: nothing
-    /// creates or starts pods.
+    /// Does the same as [`Self::start`], without the controllers of Kubernetes: nothing
+    /// creates or schedules pods.
     pub async fn without_controllers(group: ApiGroup, program: &Path, limits: Limits) -> Self {
+        failure::remember_panics();
         let further = [
             "--storage-media-type=application/json",
             "--default-unreachable-toleration-seconds=1",
@@ -147,18 +144,21 @@ impl TestCluster {
         let observers = Arc::new(Observers {
             clock: MonotonicClock::start(),
             agents: Arc::new(Agents::new(client.clone(), plugin)),
+            steps: Mutex::default(),
             checker: Mutex::new(Checker::new(limits)),
             operators: Mutex::new(Operators::new(program)),
         });
         create_settings(&client, group).await;
+        let etcd = plane.etcd_client();
+        let (existing, revision) = writes::current(&etcd).await;
         let mut tasks = JoinSet::new();
         let observing = [
-            tasks.spawn(observers.clone().follow(plane.etcd_client(), Vec::new(), 1)),
+            tasks.spawn(observers.clone().follow(etcd, existing, revision + 1)),
             tasks.spawn(observers.clone().tick()),
-            tasks.spawn(observers.clone().remind()),
         ];
         Self {
             _controllers: Vec::new(),
+            logs: plane.file(""),
             plane: RwLock::new(plane),
             client,
             group,
@@ -312,8 +312,7 @@ impl TestCluster {
             if started.elapsed() >= DEADLINE {
                 let mut found = self.agents().unused_faults();
                 found.extend(self.checker().finish());
-                let logs = self.operators().logs();
-                panic!("{what}: not within {DEADLINE:?}: {found:#?}\n{logs}");
+                panic!("{what}: not within {DEADLINE:?}: {found:#?}");
             }
         }
     }
@@ -399,7 +398,7 @@ impl TestCluster {
     pub async fn settle(&self) {
         let mut wrong = self.rest().await;
         wrong.extend(self.agents().unused_faults());
-        assert!(wrong.is_empty(), "{}\n{wrong:#?}", self.operators().logs());
+        assert!(wrong.is_empty(), "{wrong:#?}");
         let ProcessUsage { starts, peak_mib } = self.operators().usage();
         let checker = self.checker();
         let times = |disturbed: bool, time: fn(&Reclaimed) -> Duration| {
@@ -463,48 +462,29 @@ async fn create_settings(client: &Client, group: ApiGroup) {
     }
 }
 
-/// Starts the controller manager, the scheduler and KWOK.
+/// Starts the controller manager and the scheduler.
 fn controllers(plane: &ControlPlane) -> Vec<Process> {
     let file = |name: &str| plane.file(name).display().to_string();
-    let [manager, scheduler, kwok] = free_ports();
-    let kubeconfig = format!("--kubeconfig={}", file("kubeconfig"));
-    let quick = [
-        "--kube-api-qps=500".to_owned(),
+    let common = [
+        format!("--kubeconfig={}", file("kubeconfig")),
+        "--kube-api-qps=500".into(),
         "--kube-api-burst=1000".into(),
+        "--leader-elect=false".into(),
+        "--secure-port=0".into(),
     ];
-    let start = |name: &str, args: Vec<String>| {
-        let args = [vec![kubeconfig.clone()], args].concat();
+    let start = |name: &str, own: &[String]| {
+        let args = [&common, own].concat();
         Process::start(&tool(name), &args, &plane.file(&format!("{name}.log")))
     };
-    let common = |port: u16| {
-        let own = [
-            format!("--secure-port={port}"),
-            "--bind-address=127.0.0.1".into(),
-        ];
-        [&own[..], &["--leader-elect=false".into()], &quick].concat()
-    };
-    let own = [
+    let of_manager = [
         format!("--service-account-private-key-file={}", file("sa.key")),
         "--controllers=*,-ttl,-bootstrap-signer-controller".into(),
         // Nodes have no leases, and stay ready until a scenario marks them as unreachable.
         "--node-monitor-grace-period=8760h".into(),
         "--node-eviction-rate=10".into(),
     ];
-    let of_kwok = vec![
-        "--manage-all-nodes=true".into(),
-        // With leases, KWOK ignores the pods of a node while the lease is missing in its cache. The
-        // lease of a replaced node is deleted with the old node, and KWOK may then never start the
-        // pods of the new node.
-        "--node-lease-duration-seconds=0".into(),
-        format!("--config={}", repo("tests/data/kwok.yaml").display()),
-        format!("--server-address=127.0.0.1:{kwok}"),
-    ];
     vec![
-        start(
-            "kube-controller-manager",
-            [common(manager), own.to_vec()].concat(),
-        ),
-        start("kube-scheduler", common(scheduler)),
-        start("kwok", of_kwok),
+        start("kube-controller-manager", &of_manager),
+        start("kube-scheduler", &[]),
     ]
 }

@@ -35,6 +35,9 @@ mod versions;
 const EVERY: Duration = Duration::from_millis(100);
 const TIMES: usize = 600;
 
+/// A change of this file outdates the snapshots.
+const SOURCE: &str = include_str!("control_plane.rs");
+
 /// API path of the definitions.
 const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 
@@ -102,13 +105,25 @@ impl ControlPlane {
     /// Starts a control plane, and waits until it serves the definitions of `group` and KubeVirt.
     /// Most of the work is done only once: the control plane starts from a snapshot.
     pub async fn start(group: ApiGroup) -> Self {
+        Self::start_with(group, &[]).await
+    }
+
+    /// Does the same as [`Self::start`], with additional arguments of the API server.
+    pub async fn start_with(group: ApiGroup, further: &[&str]) -> Self {
+        let mut storage = further.to_vec();
+        storage.retain(|argument| argument.starts_with("--storage-"));
         let sources = [
             include_str!("../data/crds/kubevirt.yaml"),
-            include_str!("control_plane.rs"),
+            SOURCE,
+            &storage.concat(),
         ];
-        let create = Self::start_with(group, &[]);
+        let create = async {
+            let plane = Self::servers(group, &storage).await;
+            plane.define_all().await;
+            plane
+        };
         let data = snapshot("defined", group, &sources, create).await;
-        let plane = Self::over(group, &data, &[]).await;
+        let plane = Self::over(group, &data, further).await;
         let client = plane.client().await;
         let all: Value = client.request(get(DEFINITIONS)).await.expect("definitions");
         for definition in all["items"].as_array().expect("a list") {
@@ -117,15 +132,8 @@ impl ControlPlane {
         plane
     }
 
-    /// Does the same as [`Self::start`], with additional arguments of the API server, and without a
+    /// Does the same as [`Self::start_with`], with the API server on a given port, and without a
     /// snapshot.
-    pub async fn start_with(group: ApiGroup, further: &[&str]) -> Self {
-        let plane = Self::servers(group, further).await;
-        plane.define_all().await;
-        plane
-    }
-
-    /// Does the same as [`Self::start_with`], with the API server on a given port.
     pub async fn start_on(port: u16, group: ApiGroup, further: &[&str]) -> Self {
         let mut plane = Self::new(group, further);
         plane.ports[2] = port;
@@ -156,7 +164,8 @@ impl ControlPlane {
 
     /// Starts a control plane without definitions.
     pub async fn bare(group: ApiGroup) -> Self {
-        Self::servers(group, &[]).await
+        let data = snapshot("bare", group, &[SOURCE], Self::servers(group, &[])).await;
+        Self::over(group, &data, &[]).await
     }
 
     async fn servers(group: ApiGroup, further: &[&str]) -> Self {
@@ -172,6 +181,7 @@ impl ControlPlane {
     pub async fn over(group: ApiGroup, data: &Path, further: &[&str]) -> Self {
         let mut plane = Self::new(group, further);
         snapshot::copy(data, &plane.etcd_data());
+        plane.write_certificate();
         plane.start_etcd();
         plane.start_server();
         plane.ready().await;
@@ -233,6 +243,16 @@ impl ControlPlane {
         ] {
             std::fs::write(self.file(name), text).expect("written");
         }
+    }
+
+    /// The API server would generate two RSA keys, which also make each handshake slower.
+    fn write_certificate(&self) {
+        let pair = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]);
+        let pair = pair.expect("a certificate");
+        let key = pair.signing_key.serialize_pem();
+        std::fs::create_dir(self.file("certs")).expect("made");
+        std::fs::write(self.file("certs/apiserver.crt"), pair.cert.pem()).expect("written");
+        std::fs::write(self.file("certs/apiserver.key"), key).expect("written");
     }
 
     /// Starts etcd again on the same data, after [`Self::stop_etcd`].
@@ -554,6 +574,14 @@ impl ControlPlane {
 pub fn get(path: &str) -> http::Request<Vec<u8>> {
     http::Request::get(path)
         .body(Vec::new())
+        .expect("a request")
+}
+
+/// Returns a request with a JSON merge patch.
+pub fn merge_patch(path: &str, change: &Value) -> http::Request<Vec<u8>> {
+    http::Request::patch(path)
+        .header("content-type", "application/merge-patch+json")
+        .body(change.to_string().into_bytes())
         .expect("a request")
 }
 

@@ -5,6 +5,7 @@ mod room;
 
 use std::time::Duration;
 
+use ipam::audit::FindingKind;
 use ipam_objects::ApiGroup;
 use ipam_tests::cluster::checker::Limits;
 use ipam_tests::cluster::load::{self, LoadOptions};
@@ -67,6 +68,18 @@ async fn start(group: ApiGroup, limits: Limits) -> TestCluster {
     cluster
 }
 
+fn number(variable: &str) -> Option<u64> {
+    Some(std::env::var(variable).ok()?.parse().expect("a number"))
+}
+
+/// Returns the names under which a scenario runs: its own, or as many as `COPIES` says.
+fn copies(name: &str) -> Vec<String> {
+    match number("COPIES") {
+        Some(count) => (1..=count).map(|n| format!("{name}-{n}")).collect(),
+        None => vec![name.into()],
+    }
+}
+
 async fn run(group: ApiGroup) {
     let _alone = ALONE.lock().await;
     let cluster = start(group, limits()).await;
@@ -78,13 +91,28 @@ async fn run(group: ApiGroup) {
             (name, text)
         })
         .filter(|(name, _)| name.contains(&only))
+        .flat_map(|(name, text)| {
+            copies(&name)
+                .into_iter()
+                .map(move |copy| (copy, text.clone()))
+        })
         .collect();
     assert!(!scenarios.is_empty(), "no scenario is named {only}");
     scenario::run(&cluster, &scenarios).await;
     cluster.settle().await;
-    let operators = cluster.operators();
-    let false_alarms = operators.logged("in use without an allocation");
-    assert_eq!(false_alarms, 0, "{}", operators.logs());
+    let conflicts = [
+        FindingKind::UsedTwice,
+        FindingKind::UsedByOther,
+        FindingKind::TunnelDuplicate,
+    ];
+    for alarm in conflicts
+        .map(FindingKind::name)
+        .into_iter()
+        .chain(["in use without an allocation"])
+    {
+        let lines = cluster.operators().lines_with(alarm);
+        assert!(lines.is_empty(), "false alarms:\n{}", lines.join("\n"));
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -94,14 +122,14 @@ async fn leaks_are_reclaimed_in_time_and_no_address_in_use_is_released_v1() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs tests/tools"]
+#[ignore = "run by tests/long/variants"]
 async fn leaks_are_reclaimed_in_time_and_no_address_in_use_is_released_v3() {
     run(ApiGroup::V3).await;
 }
 
 /// `tests/long/load` does the same with 500 nodes and 10 000 pods.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs tests/tools"]
+#[ignore = "run by tests/long/variants"]
 async fn operator_reclaims_leaks_in_time_while_200_pods_are_replaced() {
     let _alone = ALONE.lock().await;
     let options = LoadOptions {
@@ -117,13 +145,12 @@ async fn operator_reclaims_leaks_in_time_while_200_pods_are_replaced() {
     assert!(passed > 0 && failed == 0, "{failed} checks failed");
 }
 
-/// Lasts a minute, or as many minutes as `SOAK_MINUTES` says. `SOAK_SEED` chooses other faults.
+/// Lasts an hour, or as many minutes as `SOAK_MINUTES` says. `SOAK_SEED` chooses other faults.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs tests/tools"]
+#[ignore = "run by tests/long/soak"]
 async fn operator_needs_no_more_resources_after_churn_and_random_faults() {
     let _alone = ALONE.lock().await;
-    let number = |name| std::env::var(name).ok()?.parse::<u64>().ok();
-    let minutes = number("SOAK_MINUTES").unwrap_or(1);
+    let minutes = number("SOAK_MINUTES").unwrap_or(60);
     let seed = number("SOAK_SEED").unwrap_or(1);
     // The checker does not know these faults, and the operator needs up to 150 s to recover.
     let limits = Limits {

@@ -1,24 +1,33 @@
 //! The kubelets of the simulated nodes, as far as pods and their addresses are concerned, with a
 //! network plugin that behaves like Calico's.
 //!
-//! Nodes become ready, and containers start and exit, by the stages of KWOK in
-//! `tests/data/kwok.yaml`. The order of the steps is that of the real kubelets in `tests/rigs/nodes`.
+//! The order of the steps is that of the real kubelets in `tests/rigs/nodes`. Three rules keep a slow
+//! step from undoing a later one:
+//!
+//! * The steps of a pod run one after the other, and nothing else reports its addresses.
+//! * Each write names the UID of its object, so it cannot change a successor of the same name.
+//! * A new machine discards the result of a step that the old one has begun.
 
+mod nodes;
+mod reports;
 mod sandboxes;
+#[cfg(test)]
+mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use kube::Client;
-use serde_json::{Value, json};
+use serde_json::Value;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval};
 
+use self::reports::PodReports;
 use super::faults::{Faults, PluginFault};
 use super::plugin::{Network, Plugin};
-use super::view::{CONTAINER, CREATING, OLDER, POD_IP, POD_IPS, Pod, TUNNEL, annotation};
+use super::view::{OLDER, Pod, annotation};
 use super::writes::{Write, WrittenKind};
 
 /// Pause before a failed call of the plugin is repeated with a new sandbox.
@@ -29,13 +38,25 @@ const WORKERS: usize = 64;
 /// Annotation of a node whose kubelet and network plugin do not run.
 pub const STOPPED: &str = "ipam-tests/stopped";
 
+/// Held during each step for a pod or node.
+type Turn = Arc<tokio::sync::Mutex<()>>;
+
+/// How much of a sandbox has been reported.
+#[derive(Clone, Copy, Debug)]
+enum Progress {
+    Assigned,
+    Annotated,
+    Running,
+    Exited,
+}
+
 /// State of the network of a pod.
 #[derive(Clone, Debug)]
 enum Sandbox {
     /// There is none, and none was there.
     Absent,
     /// The plugin has assigned addresses.
-    Up { network: Network, reported: bool },
+    Up(Network, Progress),
     /// The sandbox has ended.
     Down,
     /// The kubelet has reported that the pod has ended.
@@ -47,8 +68,11 @@ enum Sandbox {
 /// What a kubelet does next for a pod.
 enum Step {
     SetUp,
-    Report(Network),
-    ReportOldAddress(Network),
+    Annotate(Network),
+    Start(Network),
+    AnnotateOldAddress(Network),
+    /// Ends the containers of a Job.
+    Exit(Network),
     TearDown(Network),
     /// Ends the sandboxes of earlier pods of the same name.
     TearDownLate,
@@ -66,13 +90,25 @@ struct Entry {
     sandbox: Sandbox,
     /// Whether a task works on the pod.
     busy: bool,
+    turn: Turn,
+    /// How often a new machine has taken the name of the pod's node.
+    machine: usize,
+}
+
+/// A step, with the state from which it was chosen.
+struct Work {
+    step: Step,
+    name: String,
+    /// Null if the pod was deleted.
+    object: Arc<Value>,
+    machine: usize,
 }
 
 impl Entry {
     fn is_on(&self, node: &str) -> bool {
         match (&self.object, &self.sandbox) {
             (Some(object), _) => object["spec"]["nodeName"] == node,
-            (None, Sandbox::Up { network, .. }) => network.node == node,
+            (None, Sandbox::Up(network, _)) => network.node == node,
             (None, _) => false,
         }
     }
@@ -86,6 +122,8 @@ struct State {
     names: BTreeMap<String, String>,
     /// UIDs of the nodes, and whether they are stopped.
     nodes: BTreeMap<String, (String, bool)>,
+    /// By the name of the node, because its machines share the handle of the tunnel address.
+    tunnel_turns: BTreeMap<String, Turn>,
     faults: Faults,
     /// Sandboxes whose teardown has begun. A repeated attempt gets no fault, because it would leak
     /// fewer addresses than the scenario expects.
@@ -133,7 +171,7 @@ impl Agents {
         let state = self.state();
         let own = state.pods.values().filter(|pod| pod.name.starts_with(pods));
         let up = own.filter_map(|pod| match &pod.sandbox {
-            Sandbox::Up { network, .. } => Some(network),
+            Sandbox::Up(network, _) => Some(network),
             _ => None,
         });
         let late = state.late.iter().filter(|(name, _)| name.starts_with(pods));
@@ -143,25 +181,6 @@ impl Agents {
     /// Returns the network plugin.
     pub fn plugin(&self) -> &Plugin {
         &self.plugin
-    }
-
-    /// Lets a kubelet forget the sandbox of a running pod without a call of the network plugin, as
-    /// after a power cut. The pod keeps its phase and its annotations, and needs a new sandbox.
-    /// `prefix` is the beginning of its `namespace/name`.
-    ///
-    /// # Errors
-    /// There is no such pod, or the request failed.
-    pub async fn lose_sandbox(&self, prefix: &str) -> Result<(), String> {
-        let path = {
-            let mut state = self.state();
-            let pod = state.pods.values_mut().find(|p| p.name.starts_with(prefix));
-            let pod = pod.ok_or("no such pod")?;
-            pod.sandbox = Sandbox::Absent;
-            path(&pod.name)
-        };
-        let none = json!({ "podIP": null, "podIPs": null, "conditions": conditions(false) });
-        let change = json!({ "status": none });
-        self.patch(&format!("{path}/status"), change).await
     }
 
     /// Reacts to a write.
@@ -187,6 +206,8 @@ impl Agents {
                     object: None,
                     sandbox: Sandbox::Absent,
                     busy: false,
+                    turn: Turn::default(),
+                    machine: 0,
                 });
                 entry.object = Some(Arc::new(object.clone()));
                 uid
@@ -214,6 +235,9 @@ impl Agents {
             .to_owned();
         let stopped = !annotation(object, STOPPED).is_empty();
         state.nodes.insert(name.into(), (uid.clone(), stopped));
+        if nodes::must_become_ready(object) {
+            tasks.spawn(self.clone().report_ready(name.into(), uid.clone()));
+        }
         let known = old.as_ref().is_some_and(|(old, _)| *old == uid);
         if known && old.is_some_and(|(_, was)| was == stopped) {
             return;
@@ -228,11 +252,12 @@ impl Agents {
             if !known && let Some(entry) = state.pods.get_mut(&pod) {
                 // A new machine knows nothing of the sandboxes of the old one.
                 entry.sandbox = Sandbox::Absent;
+                entry.machine += 1;
             }
             self.wake(&mut state, &pod, tasks);
         }
         if !known {
-            tasks.spawn(self.clone().set_up_node(name.into(), uid));
+            tasks.spawn(self.clone().set_up_tunnel(name.into(), uid));
         }
     }
 
@@ -241,27 +266,29 @@ impl Agents {
             && !entry.busy
         {
             entry.busy = true;
-            tasks.spawn(self.clone().work(uid.into()));
+            tasks.spawn(self.clone().work(uid.into(), entry.turn.clone()));
         }
     }
 
     /// Works on a pod until nothing is left to do.
-    async fn work(self: Arc<Self>, uid: String) {
+    async fn work(self: Arc<Self>, uid: String, turn: Turn) {
         let mut attempts = interval(RETRY);
         attempts.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             attempts.tick().await;
-            let Some((pod, object, step)) = self.next(&uid) else {
+            let _turn = turn.lock().await;
+            let _working = self.workers.acquire().await;
+            let Some(work) = self.next(&uid) else {
                 return;
             };
-            if self.perform(&uid, &pod, &object, step).await.is_ok() {
+            if self.perform(&uid, work).await.is_ok() {
                 attempts.reset_immediately();
             }
         }
     }
 
-    /// Returns the name of a pod, its last object and the next step; `None` if there is no step.
-    fn next(&self, uid: &str) -> Option<(String, Arc<Value>, Step)> {
+    /// Returns the next step for a pod; `None` if there is no step.
+    fn next(&self, uid: &str) -> Option<Work> {
         let mut state = self.state();
         let State {
             pods, nodes, late, ..
@@ -269,79 +296,83 @@ impl Agents {
         let entry = pods.get_mut(uid)?;
         let step = next_step(entry, nodes, late.contains_key(&entry.name));
         if let Some((object, step)) = step {
-            return Some((entry.name.clone(), object, step));
+            return Some(Work {
+                step,
+                name: entry.name.clone(),
+                object,
+                machine: entry.machine,
+            });
         }
         entry.busy = false;
         // A node that returns still has the sandboxes of pods that were deleted in the meantime.
-        if entry.object.is_none() && !matches!(entry.sandbox, Sandbox::Up { .. }) {
+        if entry.object.is_none() && !matches!(entry.sandbox, Sandbox::Up(..)) {
             pods.remove(uid);
         }
         None
     }
 
-    async fn perform(&self, uid: &str, name: &str, pod: &Value, step: Step) -> Result<(), String> {
-        let _working = self.workers.acquire().await;
-        let path = path(name);
-        let sandbox = match step {
-            Step::SetUp => match self.set_up(name, pod).await {
-                Ok(sandbox) => sandbox,
-                Err(why) => return self.report_stuck(&path, pod, &why).await.and(Err(why)),
-            },
-            Step::Report(network) => {
-                self.report(&path, &network.ips, &network.container).await?;
-                let status = &pod["status"];
-                if status["phase"] == "Running" && status["podIPs"].is_null() {
-                    // The pod has lost a sandbox. KWOK starts only those that are pending.
-                    self.report_status(name, &network).await?;
+    fn reports<'a>(&'a self, name: &str, uid: &'a str) -> PodReports<'a> {
+        PodReports::new(&self.client, name, uid)
+    }
+
+    async fn perform(&self, uid: &str, work: Work) -> Result<(), String> {
+        let name = &work.name;
+        let reports = self.reports(name, uid);
+        let sandbox = match work.step {
+            Step::SetUp => {
+                // The observed object may lack the last writes of an earlier machine.
+                let pod = reports.read().await?;
+                if pod["status"]["podIPs"].is_array() {
+                    reports.pending_again().await?;
                 }
-                Sandbox::Up {
-                    network,
-                    reported: true,
+                match self.set_up(name, &pod).await {
+                    Ok(network) => Sandbox::Up(network, Progress::Assigned),
+                    Err(why) => return reports.stuck(&pod, &why).await.and(Err(why)),
                 }
             }
-            Step::ReportOldAddress(mut network) => {
+            Step::Annotate(network) => {
+                reports.annotate(&network.ips, &network.container).await?;
+                Sandbox::Up(network, Progress::Annotated)
+            }
+            Step::Start(network) => {
+                reports.running(&work.object, &network).await?;
+                Sandbox::Up(network, Progress::Running)
+            }
+            Step::AnnotateOldAddress(mut network) => {
                 let old = std::mem::take(&mut network.old);
-                self.report(&path, &old, OLDER).await?;
-                Sandbox::Up {
-                    network,
-                    reported: true,
-                }
+                reports.annotate(&old, OLDER).await?;
+                Sandbox::Up(network, Progress::Running)
+            }
+            Step::Exit(network) => {
+                reports.exited(&work.object).await?;
+                Sandbox::Up(network, Progress::Exited)
             }
             Step::TearDown(network) => {
-                self.tear_down(name, network, !pod.is_null()).await?;
+                self.tear_down(name, uid, network).await?;
                 Sandbox::Down
             }
             Step::TearDownLate => return self.tear_down_late(name).await,
             Step::Finish(phase) => {
-                // The status keeps the addresses, which another pod may have by now.
-                let change = json!({ "metadata": { "uid": uid },
-                    "status": { "phase": phase, "conditions": conditions(false) } });
-                self.patch(&format!("{path}/status"), change).await?;
+                reports.finished(phase).await?;
                 Sandbox::Finished
             }
             Step::Remove => {
-                self.remove(&path, uid).await?;
+                reports.remove().await?;
                 Sandbox::Removed
             }
         };
-        if let Some(entry) = self.state().pods.get_mut(uid) {
+        if let Some(entry) = self.state().pods.get_mut(uid)
+            && entry.machine == work.machine
+        {
             entry.sandbox = sandbox;
         }
         Ok(())
     }
 
     /// Calls the network plugin for a new sandbox.
-    async fn set_up(&self, name: &str, pod: &Value) -> Result<Sandbox, String> {
+    async fn set_up(&self, name: &str, pod: &Value) -> Result<Network, String> {
         let node = pod["spec"]["nodeName"].as_str().unwrap_or_default();
         let fault = self.state().faults.next(name, node, false);
-        if pod["status"]["podIPs"].is_array() {
-            // The pod ran on an earlier machine of the same name.
-            let path = path(name);
-            self.report(&path, &[], "").await?;
-            let none = json!({ "phase": "Pending", "podIP": null, "podIPs": null });
-            self.patch(&format!("{path}/status"), json!({ "status": none }))
-                .await?;
-        }
         let mut old = Vec::new();
         if matches!(
             fault,
@@ -353,14 +384,11 @@ impl Agents {
         if fault == Some(PluginFault::OldAnnotation) {
             network.old = old;
         }
-        Ok(Sandbox::Up {
-            network,
-            reported: false,
-        })
+        Ok(network)
     }
 
     /// Calls the network plugin at the end of a sandbox.
-    async fn tear_down(&self, name: &str, network: Network, exists: bool) -> Result<(), String> {
+    async fn tear_down(&self, name: &str, uid: &str, network: Network) -> Result<(), String> {
         let container = network.container.clone();
         let is_first = self.state().ending.insert(container.clone());
         let fault = is_first.then(|| self.state().faults.next(name, &network.node, true));
@@ -371,10 +399,7 @@ impl Agents {
             }
             Some(_) => {}
             None => {
-                // After a removal by force, another pod may have the name.
-                if exists {
-                    self.report(&path(name), &[], "").await?;
-                }
+                self.reports(name, uid).annotate(&[], "").await?;
                 self.plugin.del(name, &network).await?;
             }
         }
@@ -391,94 +416,6 @@ impl Agents {
         self.state().late.remove(name);
         Ok(())
     }
-
-    /// Changes the pods that have reported their addresses but do not run yet. If KWOK fails to start
-    /// a pod, for example because etcd accepts no writes, it waits for the next change.
-    pub async fn remind(&self) {
-        let waits = |pod: &&Entry| {
-            let pending = |object: &Arc<Value>| object["status"]["phase"] == "Pending";
-            matches!(pod.sandbox, Sandbox::Up { reported: true, .. })
-                && pod.object.as_ref().is_some_and(pending)
-        };
-        let waiting: Vec<String> = {
-            let state = self.state();
-            let waiting = state.pods.values().filter(waits);
-            waiting.map(|pod| path(&pod.name)).collect()
-        };
-        let number = fastrand::u32(..).to_string();
-        let change = json!({ "metadata": { "annotations": { "ipam-tests/reminder": number } } });
-        for pod in waiting {
-            // A failed change is repeated with the next call.
-            drop(self.patch(&pod, change.clone()).await);
-        }
-    }
-
-    /// Writes the annotations of a pod.
-    async fn report(&self, path: &str, ips: &[String], container: &str) -> Result<(), String> {
-        let first = ips.first().cloned().unwrap_or_default();
-        let annotations = json!({ POD_IP: first, POD_IPS: ips.join(","), CONTAINER: container });
-        let change = json!({ "metadata": { "annotations": annotations } });
-        self.patch(path, change).await
-    }
-
-    /// Shows in an event and in the status of a pod that the network plugin has failed.
-    async fn report_stuck(&self, path: &str, pod: &Value, why: &str) -> Result<(), String> {
-        if Pod::decode(pod).stuck {
-            return Ok(());
-        }
-        // A kubelet drops the events that it cannot send.
-        drop(self.client.request_text(sandbox_event(pod, why)).await);
-        let spec = &pod["spec"]["containers"][0];
-        let container = json!({ "name": spec["name"], "image": spec["image"], "ready": false,
-            "restartCount": 0, "state": { "waiting": { "reason": CREATING } } });
-        let change = json!({ "metadata": { "uid": pod["metadata"]["uid"] },
-            "status": { "containerStatuses": [container], "conditions": conditions(false) } });
-        self.patch(&format!("{path}/status"), change).await
-    }
-
-    /// Changes an object; succeeds if the object does not exist any more.
-    async fn patch(&self, path: &str, change: Value) -> Result<(), String> {
-        let request = http::Request::patch(path)
-            .header("content-type", "application/merge-patch+json")
-            .body(change.to_string().into_bytes());
-        done(self.client.request_text(request.expect("a request")).await)
-    }
-
-    async fn remove(&self, path: &str, uid: &str) -> Result<(), String> {
-        let options = json!({ "gracePeriodSeconds": 0, "preconditions": { "uid": uid } });
-        let request = http::Request::delete(path)
-            .header("content-type", "application/json")
-            .body(options.to_string().into_bytes());
-        done(self.client.request_text(request.expect("a request")).await)
-    }
-
-    /// Assigns the tunnel address of a node.
-    async fn set_up_node(self: Arc<Self>, name: String, uid: String) {
-        let mut attempts = interval(RETRY);
-        loop {
-            attempts.tick().await;
-            if self
-                .state()
-                .nodes
-                .get(&name)
-                .is_none_or(|(now, _)| *now != uid)
-            {
-                return;
-            }
-            let _working = self.workers.acquire().await;
-            let Ok(ip) = self.plugin.tunnel(&name).await else {
-                continue;
-            };
-            let change = json!({ "metadata": { "uid": uid, "annotations": { TUNNEL: ip } } });
-            if self
-                .patch(&format!("/api/v1/nodes/{name}"), change)
-                .await
-                .is_ok()
-            {
-                return;
-            }
-        }
-    }
 }
 
 /// Returns the next step for a pod, with the last object of the pod. `late` is whether an earlier
@@ -492,7 +429,7 @@ fn next_step(
     let Some(object) = &entry.object else {
         // The pod was removed by force: its kubelet still ends the sandbox.
         return match &entry.sandbox {
-            Sandbox::Up { network, .. } if works(&network.node) => {
+            Sandbox::Up(network, _) if works(&network.node) => {
                 Some((Arc::default(), Step::TearDown(network.clone())))
             }
             _ => None,
@@ -503,50 +440,25 @@ fn next_step(
         return None;
     }
     let ends = pod.deleting || pod.finished || pod.exited;
+    let is_of_job = object["metadata"]["ownerReferences"][0]["kind"] == "Job";
     let step = match &entry.sandbox {
         Sandbox::Absent if !ends => Step::SetUp,
-        Sandbox::Up { network, .. } if ends => Step::TearDown(network.clone()),
-        Sandbox::Up { network, reported } if !reported => Step::Report(network.clone()),
-        Sandbox::Up { network, .. } if !network.old.is_empty() && pod.running => {
-            Step::ReportOldAddress(network.clone())
+        Sandbox::Up(network, _) if ends => Step::TearDown(network.clone()),
+        Sandbox::Up(network, Progress::Assigned) => Step::Annotate(network.clone()),
+        Sandbox::Up(network, Progress::Annotated) => Step::Start(network.clone()),
+        Sandbox::Up(network, Progress::Running) if !network.old.is_empty() => {
+            Step::AnnotateOldAddress(network.clone())
         }
-        Sandbox::Up { .. } if late && pod.running => Step::TearDownLate,
+        Sandbox::Up(network, Progress::Running) if is_of_job && pod.running => {
+            Step::Exit(network.clone())
+        }
+        Sandbox::Up(..) if late && pod.running => Step::TearDownLate,
         Sandbox::Absent | Sandbox::Down if pod.exited && !pod.finished => Step::Finish("Succeeded"),
         Sandbox::Absent | Sandbox::Down if pod.deleting && !pod.finished => Step::Finish("Failed"),
         Sandbox::Absent | Sandbox::Down | Sandbox::Finished if pod.deleting => Step::Remove,
         _ => return None,
     };
     Some((object.clone(), step))
-}
-
-/// Returns the conditions of a pod whose sandbox and containers run, or do not.
-fn conditions(run: bool) -> Value {
-    let status = if run { "True" } else { "False" };
-    let kinds = ["PodReadyToStartContainers", "Ready"];
-    json!(kinds.map(|kind| json!({ "type": kind, "status": status })))
-}
-
-/// Returns the request that creates a kubelet's event about a failed call of the network plugin.
-fn sandbox_event(pod: &Value, why: &str) -> http::Request<Vec<u8>> {
-    let metadata = &pod["metadata"];
-    let about = json!({ "kind": "Pod", "namespace": metadata["namespace"],
-        "name": metadata["name"], "uid": metadata["uid"] });
-    let message =
-        format!("Failed to create pod sandbox: plugin type=\"calico\" failed (add): {why}");
-    let event = json!({ "metadata": { "name": metadata["uid"] }, "type": "Warning",
-        "reason": "FailedCreatePodSandBox", "message": message, "involvedObject": about });
-    let namespace = metadata["namespace"].as_str().unwrap_or_default();
-    http::Request::post(format!("/api/v1/namespaces/{namespace}/events"))
-        .header("content-type", "application/json")
-        .body(event.to_string().into_bytes())
-        .expect("a request")
-}
-
-fn done(result: Result<String, kube::Error>) -> Result<(), String> {
-    match result {
-        Err(kube::Error::Api(status)) if [404, 409].contains(&status.code) => Ok(()),
-        other => other.map(drop).map_err(|e| e.to_string()),
-    }
 }
 
 /// Returns the API path of a pod.

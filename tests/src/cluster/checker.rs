@@ -11,6 +11,7 @@ use std::time::Duration;
 use ipnet::IpNet;
 use serde_json::Value;
 
+use super::failure::History;
 use super::stalls::Stalls;
 use super::view::{NODE, ObservedAddress, ObservedBlock, Pod, VM, tunnels};
 use super::writes::{Write, WrittenKind};
@@ -59,6 +60,7 @@ pub struct Reclaimed {
 pub struct Checker {
     /// The times in which the control plane kept the operator waiting.
     pub stalls: Stalls,
+    pub(super) history: History,
     limits: Limits,
     now: Duration,
     pods: BTreeMap<String, Pod>,
@@ -97,6 +99,7 @@ impl Checker {
     pub fn new(limits: Limits) -> Self {
         Self {
             stalls: Stalls::default(),
+            history: History::default(),
             limits,
             now: Duration::ZERO,
             pods: BTreeMap::new(),
@@ -169,6 +172,7 @@ impl Checker {
     }
 
     fn pod(&mut self, name: &str, new: Option<Pod>) {
+        self.history.pod(self.now, name, new.as_ref());
         let old = self.pods.remove(name).unwrap_or_default();
         self.waiting.remove(name);
         let mut touched: BTreeSet<IpAddr> = old.reported().collect();
@@ -193,6 +197,7 @@ impl Checker {
     }
 
     fn node(&mut self, name: &str, object: Option<&Value>) {
+        self.history.node(self.now, name, object);
         let user = format!("{NODE}{name}");
         let old = self.nodes.remove(name).unwrap_or_default();
         self.uses(&user, old.clone(), false);
@@ -257,6 +262,7 @@ impl Checker {
             .copied()
             .collect();
         for ip in &changed {
+            self.history.address(self.now, *ip, slots.get(ip));
             if let Some(ObservedAddress::Used { owner, .. }) = self.slots.remove(ip) {
                 self.owned.entry(owner).or_default().remove(ip);
             }
@@ -282,13 +288,10 @@ impl Checker {
         for user in self.users.get(&ip).into_iter().flatten() {
             let state = match slot {
                 None => "free".to_owned(),
-                Some(ObservedAddress::Cooling) => "cooling down".to_owned(),
                 Some(ObservedAddress::Used { handle, owner }) if self.owns(user, owner, handle) => {
                     continue;
                 }
-                Some(ObservedAddress::Used { handle, owner }) => {
-                    format!("allocated to {owner} as {handle}")
-                }
+                Some(other) => other.to_string(),
             };
             let at = self.now.as_secs_f64();
             self.violations

@@ -194,7 +194,7 @@ pub async fn run(options: &LoadOptions) -> (usize, usize) {
     checks.print();
     let (passed, failed) = checks.count();
     if failed > 0 {
-        say(cluster.operators().logs());
+        say(cluster.describe_failure(&wrong.join("\n")));
     }
     (passed, failed)
 }

@@ -11,6 +11,7 @@ use ipam_metrics::further::LEADER;
 use serde_json::Value;
 use tempfile::TempDir;
 
+use super::failure::logs_in;
 use super::view::Pod;
 use super::writes::{Write, WrittenKind};
 use crate::control_plane::{Process, free_ports};
@@ -179,11 +180,7 @@ impl Operators {
             crashed |=
                 ended.is_some() && !container.signalled && !container.has_seen_its_deletion();
         }
-        assert!(
-            !crashed,
-            "the operator has ended by itself\n{}",
-            self.logs()
-        );
+        assert!(!crashed, "the operator has ended by itself");
     }
 
     /// Starts the containers that do not run, and measures the others. Must be called regularly.
@@ -306,21 +303,17 @@ impl Operators {
     }
 
     /// Returns the path and the text of the log of each process.
-    fn read_logs(&self) -> impl Iterator<Item = (PathBuf, String)> {
-        let files = std::fs::read_dir(self.folder.path()).expect("readable");
-        let paths = files.flatten().map(|file| file.path());
-        let logs = paths.filter(|path| path.extension().is_some_and(|e| e == "log"));
-        logs.map(|path| {
-            let text = std::fs::read_to_string(&path).unwrap_or_default();
-            (path, text)
-        })
+    pub(super) fn read_logs(&self) -> impl Iterator<Item = (PathBuf, String)> {
+        logs_in(self.folder.path())
     }
 
-    /// Returns how often a text occurs in the logs of all processes.
-    pub fn logged(&self, text: &str) -> usize {
-        self.read_logs()
-            .map(|(_, log)| log.matches(text).count())
-            .sum()
+    /// Returns the lines of the logs of all processes that contain a text.
+    pub fn lines_with(&self, text: &str) -> Vec<String> {
+        let logs: String = self.read_logs().map(|(_, log)| log).collect();
+        logs.lines()
+            .filter(|line| line.contains(text))
+            .map(str::to_owned)
+            .collect()
     }
 
     /// Returns the end of the log of each process.

@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 
 use super::agents::STOPPED;
 use super::scenario::Scenario;
+use crate::control_plane::merge_patch;
 
 impl Scenario<'_> {
     /// Stops the kubelet and the network plugin of a node, and marks the node as unreachable.
@@ -28,11 +29,24 @@ impl Scenario<'_> {
             .and_then(|(key, rest)| Some((key, rest.split_once(':')?)));
         let (key, (value, effect)) = parts.expect("key=value:effect");
         let path = format!("/api/v1/nodes/{node}");
-        let spec = self.cluster.read(&path).await["spec"].take();
-        let mut taints = spec["taints"].as_array().cloned().unwrap_or_default();
-        taints.push(json!({ "key": key, "value": value, "effect": effect }));
-        self.patch(&path, json!({ "spec": { "taints": taints } }))
-            .await;
+        // The node lifecycle controller changes the same list.
+        self.until(&format!("{node} has the taint"), async |cluster, _| {
+            let node = cluster.read(&path).await;
+            let mut taints = node["spec"]["taints"]
+                .as_array()
+                .cloned()
+                .unwrap_or_default();
+            taints.retain(|other| other["key"] != key);
+            taints.push(json!({ "key": key, "value": value, "effect": effect }));
+            let metadata = json!({ "resourceVersion": node["metadata"]["resourceVersion"] });
+            let change = json!({ "metadata": metadata, "spec": { "taints": taints } });
+            cluster
+                .client
+                .request_text(merge_patch(&path, &change))
+                .await
+                .is_ok()
+        })
+        .await;
     }
 
     /// Waits until all pods on a node are being deleted, and should have ended some seconds ago.

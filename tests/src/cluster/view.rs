@@ -1,6 +1,7 @@
 //! What the checker and the simulated nodes read from pods, nodes and blocks.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 use std::net::IpAddr;
 
 use ipnet::IpNet;
@@ -151,6 +152,28 @@ impl Pod {
     }
 }
 
+impl fmt::Display for Pod {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "on {:?}, status {:?}, annotations {:?} of sandbox \"{:.8}\"",
+            self.node, self.status, self.annotated, self.sandbox
+        )?;
+        for (holds, state) in [
+            (self.stuck, "stuck"),
+            (self.running, "running"),
+            (self.exited, "exited"),
+            (self.finished, "finished"),
+            (self.deleting, "being deleted"),
+        ] {
+            if holds {
+                write!(f, ", {state}")?;
+            }
+        }
+        Ok(())
+    }
+}
+
 /// State of an address that is not free.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ObservedAddress {
@@ -163,6 +186,15 @@ pub enum ObservedAddress {
         /// `namespace/name` of a pod, [`NODE`] or [`VM`] with a name, or an empty text.
         owner: String,
     },
+}
+
+impl fmt::Display for ObservedAddress {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Cooling => f.write_str("cooling down"),
+            Self::Used { handle, owner } => write!(f, "allocated to {owner} as {handle}"),
+        }
+    }
 }
 
 /// A block.

@@ -17,7 +17,6 @@ use super::{Disruption, Reaction, Stage};
 use crate::cluster::checker::Limits;
 use crate::cluster::faults::PluginFault;
 use crate::cluster::operators::{NAME, NAMESPACE};
-use crate::cluster::view::{POD_IPS, annotation};
 use crate::cluster::{TICK, TestCluster};
 use crate::large::probe::ask;
 use crate::{repo, say, speed};
@@ -76,27 +75,18 @@ pub async fn start(group: ApiGroup, program: &Path) -> TestCluster {
     cluster
 }
 
-/// Creates a pod and waits until it has addresses; then starts it.
+/// Creates a pod and waits until it runs.
 async fn run_pod(cluster: &TestCluster, namespace: &str, mut pod: Value) {
     let pods = format!("/api/v1/namespaces/{namespace}/pods");
     let name = pod["metadata"]["name"].as_str().expect("a name").to_owned();
     pod["spec"]["nodeName"] = NODE.into();
     cluster.send(Method::POST, &pods, pod).await;
     let path = format!("{pods}/{name}");
-    let mut ips = Vec::new();
-    let has_ips = async || {
-        let pod = cluster.get(&path).await.unwrap_or_default();
-        let texts = annotation(&pod, POD_IPS).split(',');
-        let texts = texts.filter_map(|ip| ip.split('/').next().filter(|ip| !ip.is_empty()));
-        ips = texts.map(|ip| json!({ "ip": ip })).collect();
-        !ips.is_empty()
-    };
-    let what = format!("{name} has addresses");
-    cluster.until(&what, has_ips).await;
-    let status = json!({ "phase": "Running", "podIP": ips[0]["ip"], "podIPs": ips });
-    let path = format!("{path}/status");
-    let change = json!({ "status": status });
-    cluster.send(Method::PATCH, &path, change).await;
+    let runs =
+        async || cluster.get(&path).await.unwrap_or_default()["status"]["phase"] == "Running";
+    cluster
+        .until(&format!("{namespace}/{name} runs"), runs)
+        .await;
 }
 
 async fn run_pods(cluster: &TestCluster, names: &[String]) {
@@ -148,11 +138,7 @@ async fn last(
     while clock.elapsed() < planned || !missing.is_empty() {
         missing.retain(|(reaction, before)| count(cluster, *reaction) <= *before);
         let in_time = clock.elapsed() < planned.max(speed::limit(REACTION)) || missing.is_empty();
-        assert!(
-            in_time,
-            "{name}: no {missing:?}\n{}",
-            cluster.operators().logs()
-        );
+        assert!(in_time, "{name}: no {missing:?}");
         ticks.tick().await;
         for (_, port) in cluster.operators().replicas() {
             let (code, text) = block_in_place(|| ask(port, "/healthz")).expect("a response");
@@ -164,7 +150,9 @@ async fn last(
 /// Returns how often the operator shows a reaction.
 fn count(cluster: &TestCluster, reaction: Reaction) -> usize {
     match reaction {
-        Reaction::Logs(text) | Reaction::LogsLater(text) => cluster.operators().logged(text),
+        Reaction::Logs(text) | Reaction::LogsLater(text) => {
+            cluster.operators().lines_with(text).len()
+        }
         Reaction::Exports(text) => {
             let replicas = cluster.operators().replicas();
             let page = |(_, port)| block_in_place(|| ask(port, "/metrics")).ok();
@@ -257,9 +245,5 @@ pub async fn run(cluster: &TestCluster, faults: &[&Disruption], complete: bool) 
         }
     }
     wrong.extend(cluster.checker().errors());
-    assert!(
-        wrong.is_empty(),
-        "{}\n{wrong:#?}",
-        cluster.operators().logs()
-    );
+    assert!(wrong.is_empty(), "{wrong:#?}");
 }
