@@ -12,7 +12,8 @@ mod record;
 mod rust;
 mod tenancies;
 
-use std::collections::BTreeSet;
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
@@ -97,12 +98,23 @@ fn complaints(lost: &[&str], excepted: &[&str]) -> Vec<String> {
         .collect()
 }
 
+/// The results of probes by their [inputs](Programs::inputs). Most releases record the same probes.
+type Observed = BTreeMap<Vec<PathBuf>, (Facts, String)>;
+
 /// Repeats the probes of a surface, and returns a report that is empty if all is well.
-async fn compare(programs: &Programs, release: &str, surface: &str) -> String {
+async fn compare(
+    programs: &Programs,
+    release: &str,
+    surface: &str,
+    observed: &mut Observed,
+) -> String {
     let (surface, exceptions) = (read(folder(release).join(surface)), exceptions());
     let mut report = String::new();
     for (probe, mut lost) in probes(&surface) {
-        let (facts, error) = programs.observe(probe).await;
+        let (facts, error) = &*match observed.entry(programs.inputs(probe)) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(new) => new.insert(programs.observe(probe).await),
+        };
         lost.retain(|fact| !facts.has(fact) && !programs.accepts_hidden(probe, fact));
         let excepted: Vec<&str> = exceptions
             .iter()
@@ -112,7 +124,7 @@ async fn compare(programs: &Programs, release: &str, surface: &str) -> String {
         let complaints = complaints(&lost, &excepted);
         if !complaints.is_empty() {
             let _ = writeln!(report, "release {release}, {probe}");
-            for line in complaints.iter().chain([&error]).filter(|l| !l.is_empty()) {
+            for line in complaints.iter().chain([error]).filter(|l| !l.is_empty()) {
                 let _ = writeln!(report, "    {line}");
             }
         }
@@ -132,8 +144,15 @@ fn current(release: &str) -> Programs {
 #[tokio::test(flavor = "multi_thread")]
 async fn programs_offer_what_each_release_offered() {
     let mut report = String::new();
+    let mut observed = Observed::new();
     for release in releases() {
-        report += &compare(&current(&release).on_dump().await, &release, ON_FILES).await;
+        report += &compare(
+            &current(&release).on_dump().await,
+            &release,
+            ON_FILES,
+            &mut observed,
+        )
+        .await;
     }
     assert!(report.is_empty(), "{ADVICE}\n\n{report}");
 }
@@ -143,9 +162,10 @@ async fn programs_offer_what_each_release_offered() {
 #[ignore = "needs tests/tools"]
 async fn programs_succeed_each_release_on_an_api_server() {
     let mut report = String::new();
+    let mut observed = Observed::new();
     for release in releases() {
         let programs = current(&release).on_cluster("successor-0").await;
-        report += &compare(&programs, &release, ON_CLUSTER).await;
+        report += &compare(&programs, &release, ON_CLUSTER, &mut observed).await;
         if release == "251a9ad" {
             let run = rust::release_251a9ad::program::on_cluster(programs.kubeconfig());
             run.await.expect("the program reads the cluster");

@@ -83,7 +83,7 @@ fn last_stage(context: &Path) {
 }
 
 #[test]
-#[ignore = "needs root: tests/run long image"]
+#[ignore = "run by tests/long/image"]
 fn image_runs_unprivileged_on_a_read_only_root() {
     let context = tempfile::tempdir().expect("a folder");
     last_stage(context.path());

@@ -127,7 +127,7 @@ impl Buildah<'_> {
 }
 
 #[test]
-#[ignore = "needs root: tests/run long image"]
+#[ignore = "run by tests/long/image"]
 fn release_contains_images_charts_and_packages_for_all_architectures() {
     let folder = tempfile::tempdir().expect("a folder");
     let buildah = Buildah {

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::path::Path;
 use std::process::Command;
-use std::sync::{Arc, Mutex, OnceLock};
 
 use ipam_objects::ApiGroup;
 use ipam_tests::control_plane::{ControlPlane, create, create_namespace, get, helm, tool};
@@ -38,17 +37,9 @@ fn template(values: &[&str]) -> String {
     try_template(values).unwrap_or_else(|e| panic!("{values:?}: {e}"))
 }
 
-/// Returns the objects rendered with these values. Two tests render each value, and compare most of
-/// them with the same defaults, so Helm runs only once for the same values.
+/// Returns the objects rendered with these values.
 fn render(values: &[&str]) -> Result<Objects, String> {
-    type Once = Arc<OnceLock<Result<Objects, String>>>;
-    static ALL: Mutex<BTreeMap<Vec<String>, Once>> = Mutex::new(BTreeMap::new());
-    let key = values.iter().map(|value| (*value).to_owned()).collect();
-    let mut all = ALL.lock().expect("not poisoned");
-    let once = all.entry(key).or_default().clone();
-    drop(all);
-    let run = || try_template(values).map(|text| objects(&text));
-    once.get_or_init(run).clone()
+    try_template(values).map(|text| objects(&text))
 }
 
 /// Collects the names of all values. Lists and empty maps count as values.
@@ -77,8 +68,12 @@ fn defaults() -> Value {
     yaml_serde::from_str(&text).expect("YAML")
 }
 
-/// Returns the objects rendered with the example of a row, and without it.
-fn rendered([name, set, example]: &[String; 3]) -> (Result<Objects, String>, Objects) {
+/// Returns the objects rendered with the example of a row, and without it. Most rows share the
+/// latter, which `known` keeps.
+fn rendered(
+    [name, set, example]: &[String; 3],
+    known: &mut BTreeMap<String, Result<Objects, String>>,
+) -> (Result<Objects, String>, Objects) {
     let set = required_values(set);
     // Like a cluster without the Prometheus operator.
     let mut without = vec!["--api-versions", "apps/v1/Deployment"];
@@ -88,12 +83,13 @@ fn rendered([name, set, example]: &[String; 3]) -> (Result<Objects, String>, Obj
     let value = format!("{name}={example}");
     let with = [&without[..], &["--set-json", &value]].concat();
     let after = render(&with).unwrap_or_else(|e| panic!("{with:?}: {e}"));
-    (render(&without), after)
+    let before = known.entry(set.clone()).or_insert_with(|| render(&without));
+    (before.clone(), after)
 }
 
-#[test]
+#[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs tests/tools"]
-fn chart_values_change_only_the_expected_objects() {
+async fn chart_values_change_only_the_expected_objects_and_the_api_server_accepts_them() {
     let mut all = BTreeSet::new();
     names(&defaults(), "", &mut all);
     // This value has no entry, so that the chart can tell whether the user has set it.
@@ -102,9 +98,11 @@ fn chart_values_change_only_the_expected_objects() {
     let listed: BTreeSet<String> = values.iter().map(|[name, ..]| name.clone()).collect();
     assert_eq!(all, listed, "VALUES must list each value");
     let mut text = String::new();
+    let mut known = BTreeMap::new();
+    let mut each_value = Vec::new();
     for row in &values {
         let [name, set, example] = row;
-        let (before, after) = rendered(row);
+        let (before, after) = rendered(row, &mut known);
         let changes = match before {
             Ok(before) => changes(&before, &after),
             Err(_) => vec!["rejected without this value".into()],
@@ -119,14 +117,14 @@ fn chart_values_change_only_the_expected_objects() {
         for change in changes {
             writeln!(text, "    {change}").expect("text");
         }
+        each_value.push((name.clone(), after));
     }
     golden([("tests/data/chart/values.txt", text)]);
+    api_server_accepts_every_installation_and(each_value).await;
 }
 
 /// The API server validates types and rules that Helm does not know.
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs tests/tools"]
-async fn api_server_accepts_the_objects_of_every_value_and_installation() {
+async fn api_server_accepts_every_installation_and(each_value: Vec<(String, Objects)>) {
     let plane = ControlPlane::bare(ApiGroup::V3).await;
     let client = plane.client().await;
     plane.define(MONITOR_DEFINITIONS, |_| {}).await;
@@ -143,8 +141,6 @@ async fn api_server_accepts_the_objects_of_every_value_and_installation() {
         let rendered = objects(&template(&["--values", &path]));
         (path, rendered)
     });
-    let values = values();
-    let each_value = values.iter().map(|row| (row[0].clone(), rendered(row).1));
     for (source, objects) in installations.chain(each_value) {
         for (name, object) in objects {
             // Identical objects are submitted only once.

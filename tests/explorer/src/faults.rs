@@ -206,6 +206,7 @@ mod tests {
 
     /// The scenarios of the operator are all explored by tests of their own.
     #[test]
+    #[ignore = "run by tests/long/explorer"]
     fn the_schedules_of_the_library_break_no_rule_without_their_fault() {
         for fault in all() {
             match &fault.noticed_by {

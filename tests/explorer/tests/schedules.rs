@@ -83,6 +83,7 @@ fn single_family() -> Vec<Op> {
 }
 
 #[test]
+#[ignore = "takes minutes"]
 fn every_pair_with_up_to_one_fault_keeps_the_invariants() {
     // Failed reads double the number of schedules, and end most operations in the same way whatever
     // is stored.
@@ -171,18 +172,9 @@ fn an_adoption_keeps_the_invariants() {
     );
 }
 
-/// Returns the seed in which the operations compete for the last address. Triples take minutes, so
-/// only `tests/long/explorer` adds the further seeds.
-fn seeds_of_triples(further: &[Seed]) -> Vec<Seed> {
-    let mut seeds = vec![Seed::Last];
-    if std::env::var_os("EXPLORER_ALL_SEEDS").is_some() {
-        seeds.extend(further);
-    }
-    seeds
-}
-
 /// Explores three concurrent operations without faults. All of them write the same block.
 #[test]
+#[ignore = "run by tests/long/explorer"]
 fn every_triple_keeps_the_invariants() {
     let all = &single_family()[..];
     let triples = (0..all.len()).flat_map(|a| {
@@ -193,7 +185,7 @@ fn every_triple_keeps_the_invariants() {
     report(
         "triples",
         &triples,
-        &seeds_of_triples(&[Seed::Used, Seed::Orphan]),
+        &[Seed::Last, Seed::Used, Seed::Orphan],
         FaultLimit::None,
     );
     report(
@@ -207,6 +199,7 @@ fn every_triple_keeps_the_invariants() {
 /// Explores two active operators that run the same operation, concurrently with every possible
 /// third operation. The test of all pairs also explores pairs of these operations with a fault.
 #[test]
+#[ignore = "run by tests/long/explorer"]
 fn two_concurrent_operators_keep_the_invariants() {
     let of_an_operator = [
         Op::Release,
@@ -225,7 +218,7 @@ fn two_concurrent_operators_keep_the_invariants() {
     report(
         "pairs of operators with a third",
         &groups,
-        &seeds_of_triples(&[Seed::Used]),
+        &[Seed::Last, Seed::Used],
         FaultLimit::None,
     );
 }

@@ -60,7 +60,7 @@ fn objects_of_old_versions_and_other_programs_lose_nothing_when_written() {
 }
 
 #[test]
-#[ignore = "measures speed: tests/run long speed"]
+#[ignore = "run by tests/long/speed"]
 fn time_grows_linearly_with_the_size_of_the_input() {
     let addresses = |n| (0..n).map(|n: u32| std::net::Ipv4Addr::from(n).to_string());
     let list = |n| addresses(n).collect::<Vec<_>>();

@@ -101,13 +101,13 @@ async fn releases_on_the_schemas_of_v3_26() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs tests/tools"]
+#[ignore = "run by tests/long/variants"]
 async fn releases_on_the_schemas_of_v3_30() {
     on_schemas(ApiGroup::V1, "v3.30", 1).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs tests/tools"]
+#[ignore = "run by tests/long/variants"]
 async fn releases_on_the_schemas_of_v3_32() {
     on_schemas(ApiGroup::V1, "v3.32", 3).await;
 }

@@ -64,7 +64,7 @@ async fn cached<K: Kind>(store: &impl Table<K>) {
 }
 
 #[tokio::test]
-#[ignore = "needs tests/tools"]
+#[ignore = "run by tests/long/variants"]
 async fn recorded_calls_have_the_same_effects_on_a_server() {
     let plane = ControlPlane::start(ApiGroup::V1).await;
     let client = plane.client().await;

@@ -119,7 +119,7 @@ async fn on_a_server(group: ApiGroup, file: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs tests/tools"]
+#[ignore = "run by tests/long/variants"]
 async fn the_findings_agree_on_a_v1_cluster() {
     on_a_server(ApiGroup::V1, "examples/leaky-cluster.yaml").await;
 }

@@ -38,7 +38,7 @@ const WRITING: [&str; 8] = [
     "configure --ip-cooldown-seconds 5",
     "adopt --yes",
     "release 10.48.7.10 --yes",
-    "release --all-leaked --yes",
+    "release --all-leaked --yes --second-read-after 0s",
     "lock --reason test",
     "repair --yes --wait 0s",
     "split default-v4 4",

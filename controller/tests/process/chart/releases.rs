@@ -400,23 +400,33 @@ async fn start_plane() -> ControlPlane {
     plane
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs tests/tools"]
-async fn released_installations_upgrade_with_and_without_reuse_values() {
+/// Installs each release, and upgrades it with the flags that `flags` returns for its values file.
+async fn released_installations_upgrade(flags: fn(&str) -> Vec<&str>) {
     let plane = start_plane().await;
     for release in releases() {
         let frozen = format!("{RELEASES}/{release}/values.yaml");
         let file = ["-f", &frozen];
-        for flags in [&file[..], &["--reuse-values"]] {
-            let installation = Installation::new(&plane, "ops", &released_chart(&release), &file);
-            let before = installation.objects().await;
-            let flags = [flags, setting(&release)].concat();
-            installation.upgrade(CHART, &flags);
-            let after = installation.objects().await;
-            assert_nothing_is_lost(&release, &flags.join(" "), before, after);
-            installation.helm(&["uninstall"], &[]);
-        }
+        let installation = Installation::new(&plane, "ops", &released_chart(&release), &file);
+        let before = installation.objects().await;
+        let flags = [&flags(&frozen), setting(&release)].concat();
+        installation.upgrade(CHART, &flags);
+        let after = installation.objects().await;
+        assert_nothing_is_lost(&release, &flags.join(" "), before, after);
+        installation.helm(&["uninstall"], &[]);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs tests/tools"]
+async fn released_installations_upgrade_with_their_stored_values() {
+    released_installations_upgrade(|_| vec!["--reuse-values"]).await;
+}
+
+/// `released_values_render_as_they_did` compares the same objects without a server.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by tests/long/variants"]
+async fn released_installations_upgrade_with_their_values_file() {
+    released_installations_upgrade(|file| vec!["-f", file]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -267,6 +267,28 @@ impl Programs {
         }
     }
 
+    /// Returns what determines the result of a probe: its words, and the files that it may read.
+    /// Releases share their equal files through links.
+    pub fn inputs(&self, probe: &str) -> Vec<PathBuf> {
+        // These show what has become of the release's Lease, or belong to the test of its report.
+        const OWN: [&str; 7] = [
+            "LEASE", "GET", "doctor", "release", "lock", "REPORT", "unlock",
+        ];
+        let words = probe.split([' ', '=', ',']);
+        let is_own = self.cluster.is_some() && words.clone().any(|word| OWN.contains(&word));
+        let resolve = |word| {
+            self.release
+                .join(word)
+                .canonicalize()
+                .unwrap_or(PathBuf::from(word))
+        };
+        words
+            .chain(["cluster.yaml", "variables.txt"])
+            .chain(is_own.then_some("."))
+            .map(resolve)
+            .collect()
+    }
+
     /// Returns the facts of a probe, and the first line of an error that the program has printed.
     pub async fn observe(&self, probe: &str) -> (Facts, String) {
         let (what, source) = probe.split_once(' ').expect("a probe");
