@@ -26,7 +26,7 @@ jobs:
       - uses: ./.github/actions/tools
         with:
           build: checks
-      - run: tests/run
+      - run: .ci/run
 
   # The tests need Linux. These are the README's commands for both programs.
   macos:

@@ -50,7 +50,7 @@ jobs:
           persist-credentials: false
       # What is published is built from scratch, so this workflow names no build to keep.
       - uses: ./.github/actions/tools
-      - run: tests/run
+      - run: .ci/run
       - run: |
           apt-get install -y -qq gh
           tests/tools/install --image-packages >> "$GITHUB_PATH"

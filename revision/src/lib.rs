@@ -90,7 +90,7 @@ fn describe(commit: &str, is_dirty: bool) -> String {
 fn files_of_head(package: &Path) -> Vec<String> {
     let existing = |name: &str| {
         let path = package.join(git(package, &["rev-parse", "--git-path", name])?);
-        Some(path.to_str()?.to_owned()).filter(|_| path.is_file())
+        path.is_file().then_some(path.to_str()?.to_owned())
     };
     // A packed branch has no file until its next commit, which the log or else the index shows.
     let branch = git(package, &["rev-parse", "--symbolic-full-name", "HEAD"])

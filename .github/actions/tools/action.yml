@@ -13,7 +13,7 @@ runs:
       run: |
         git config --global --add safe.directory "$GITHUB_WORKSPACE"
         apt-get update -qq
-        apt-get install -y -qq --no-install-recommends npm python3-pip python3-venv
+        apt-get install -y -qq --no-install-recommends python3-pip python3-venv
         # Without this, rust-toolchain.toml would replace the container's version by the newest.
         echo "RUSTUP_TOOLCHAIN=$RUST_VERSION" >> "$GITHUB_ENV"
         rustup component add --toolchain "$RUST_VERSION" clippy rustfmt
@@ -21,6 +21,11 @@ runs:
       with:
         go-version-file: tests/tools/go.mod
         cache: false
+    # The test of the dashboards cannot load its packages with the Node.js 18 of Debian.
+    - uses: actions/setup-node@v6
+      with:
+        node-version: "^20.19"
+        package-manager-cache: false
     - uses: actions/cache@v5
       with:
         path: ~/.cache/ipam-tools/programs

@@ -12,6 +12,8 @@ use tempfile::TempDir;
 
 use super::{Running, get, repo};
 
+mod test_command;
+
 const CARGO: &str = concat!(
     "case \"$*\" in\n",
     "  'run --bin ",
@@ -19,7 +21,6 @@ const CARGO: &str = concat!(
     " -- '*) exec '",
     env!("CARGO_BIN_EXE_ipam-operator"),
     "' \"${@:5}\" ;;\n",
-    "  test*) echo \"cargo $*\" ;;\n",
     "  *) echo \"unexpected: cargo $*\" >&2; exit 1 ;;\n",
     "esac",
 );
@@ -114,26 +115,6 @@ fn the_last_command_serves_the_page_and_the_metrics() {
     let (_, metrics) = get(&metrics, "/metrics").expect("answers");
     assert!(metrics.contains("\nipam_ippool_size{"), "{metrics}");
     running.stop("-INT");
-}
-
-#[test]
-fn the_second_command_is_the_one_of_ci_and_has_a_quick_variant() {
-    let shell = Shell::new();
-    let checks = command(1);
-    // `tests/run` cannot run inside itself, so this copy only shows how it is called.
-    let copy = tempfile::tempdir().expect("a folder");
-    write_script(&copy.path().join("tests/run"), "echo \"gate($*)\"");
-    std::fs::create_dir(copy.path().join(".ci")).expect("made");
-    std::fs::copy(repo(".ci/run"), copy.path().join(".ci/run")).expect("copied");
-    for caller in [checks.as_str(), ".ci/run"] {
-        let called = output(shell.command(caller).current_dir(copy.path()));
-        assert_eq!(called, "gate()\n", "{caller}");
-    }
-
-    let quick = "tests/run quick";
-    assert!(readme().contains(&format!("`{quick}`")));
-    let called = output(&mut shell.command(quick));
-    assert!(called.contains("\ncargo test --workspace "), "{called}");
 }
 
 #[test]

@@ -77,8 +77,9 @@ pub fn limit_memory(
 
 /// Sends a signal to a process.
 pub fn signal(pid: u32, signal: &str) {
-    let done = std::process::Command::new("kill")
-        .args([signal, &pid.to_string()])
+    // A minimal system has `kill` only in the shell.
+    let done = std::process::Command::new("sh")
+        .args(["-c", &format!("kill {signal} {pid}")])
         .status();
     drop(done);
 }

@@ -178,32 +178,6 @@ fn no_command_is_a_library_for_another_or_for_a_shared_module() {
     assert_eq!(wrong, [""; 0]);
 }
 
-/// `tests/run quick` names its test binaries, and would leave out a new one without a word.
-#[test]
-fn the_quick_tier_has_every_test_that_needs_only_rust() {
-    let script = std::fs::read_to_string(repo("tests/run")).expect("found");
-    let (_, list) = script.split_once("binaries=(").expect("a list");
-    let (list, _) = list.split_once(')').expect("an end");
-    for (file, text) in CRATES.into_iter().flat_map(sources) {
-        let is_suite = |path: &&Path| {
-            let folder = path.parent().filter(|folder| folder.ends_with("tests"));
-            folder.is_some_and(|folder| {
-                *folder != repo("tests") && folder.with_file_name("Cargo.toml").exists()
-            })
-        };
-        let Some(binary) = file.ancestors().find(is_suite).and_then(Path::file_stem) else {
-            continue;
-        };
-        let tests = text.matches("#[test]").count() + text.matches("#[tokio::test").count();
-        let is_listed = list.split(' ').any(|name| binary == name);
-        assert!(
-            is_listed || tests == text.matches("#[ignore").count(),
-            "{}",
-            file.display()
-        );
-    }
-}
-
 #[test]
 fn source_files_are_short() {
     for of in CRATES {
