@@ -27,6 +27,12 @@ jobs:
         with:
           build: checks
       - run: .ci/run
+      - if: failure()
+        uses: actions/upload-artifact@v6
+        with:
+          name: logs
+          path: /tmp/ipam-failure-*
+          if-no-files-found: ignore
 
   # The tests need Linux. These are the README's commands for both programs.
   macos:

@@ -48,3 +48,9 @@ jobs:
       - run: tests/run long "$PART"
         env:
           PART: ${{ matrix.part }}
+      - if: failure()
+        uses: actions/upload-artifact@v6
+        with:
+          name: logs-${{ matrix.part }}
+          path: /tmp/ipam-failure-*
+          if-no-files-found: ignore

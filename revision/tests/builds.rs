@@ -92,6 +92,7 @@ impl Sources {
 }
 
 #[test]
+#[ignore = "needs git"]
 fn a_new_commit_changes_the_revision_and_compiles_only_the_binary() {
     let sources = Sources::committed();
     assert_eq!(sources.run("show"), sources.head());
@@ -114,6 +115,7 @@ fn a_new_commit_changes_the_revision_and_compiles_only_the_binary() {
 }
 
 #[test]
+#[ignore = "needs git"]
 fn an_uncommitted_change_of_the_library_is_shown() {
     let sources = Sources::committed();
     sources.write("notes.txt", "untracked");
@@ -124,6 +126,7 @@ fn an_uncommitted_change_of_the_library_is_shown() {
 }
 
 #[test]
+#[ignore = "needs git"]
 fn an_installation_from_git_has_the_revision() {
     let sources = Sources::committed();
     let script = r#"
@@ -136,6 +139,7 @@ fn an_installation_from_git_has_the_revision() {
 }
 
 #[test]
+#[ignore = "needs git"]
 fn a_package_has_the_revision_from_which_it_was_made() {
     let sources = Sources::committed();
     assert_eq!(sources.revision_of_package(), sources.head());
@@ -144,6 +148,7 @@ fn a_package_has_the_revision_from_which_it_was_made() {
 }
 
 #[test]
+#[ignore = "needs git"]
 fn without_a_repository_only_the_variable_states_a_revision() {
     let sources = Sources::new();
     assert_eq!(sources.run("show"), "none");
@@ -152,6 +157,7 @@ fn without_a_repository_only_the_variable_states_a_revision() {
 }
 
 #[test]
+#[ignore = "needs git"]
 fn without_the_program_git_the_build_succeeds() {
     let sources = Sources::committed();
     let script = r#"
@@ -164,6 +170,7 @@ fn without_the_program_git_the_build_succeeds() {
 }
 
 #[test]
+#[ignore = "needs git"]
 fn the_revision_of_an_enclosing_repository_is_not_taken() {
     let sources = Sources::new();
     sources.run("cd .. && git init --quiet && commit");

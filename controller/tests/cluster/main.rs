@@ -104,6 +104,7 @@ async fn run(group: ApiGroup) {
         FindingKind::UsedTwice,
         FindingKind::UsedByOther,
         FindingKind::TunnelDuplicate,
+        FindingKind::NodeAddressUsed,
     ];
     for alarm in conflicts
         .map(FindingKind::name)

@@ -3,7 +3,6 @@
 //! A script takes the place of `cargo`, and starts the operator that was built for the tests.
 //! The tests of `ipamctl` run `doctor`, and `commands.rs` those that need a cluster.
 
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::Command;
 
@@ -46,8 +45,9 @@ fn command(position: usize) -> String {
 
 fn write_script(path: &Path, body: &str) {
     std::fs::create_dir_all(path.parent().expect("a folder")).expect("made");
-    std::fs::write(path, format!("#!/usr/bin/env bash\n{body}\n")).expect("written");
-    std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o755)).expect("may be run");
+    // If this process opened the file, the child of another test could inherit it, and keep it busy.
+    let write = r#"printf '#!/usr/bin/env bash\n%s\n' "$0" > "$1" && chmod +x "$1""#;
+    output(Command::new("sh").args(["-c", write, body]).arg(path));
 }
 
 /// A shell in the clone, with the stand-in for `cargo`.

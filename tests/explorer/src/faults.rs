@@ -209,12 +209,24 @@ mod tests {
     #[ignore = "run by tests/long/explorer"]
     fn the_schedules_of_the_library_break_no_rule_without_their_fault() {
         for fault in all() {
+            if let Noticer::Explorer(schedules @ Schedules::Library { .. }) = &fault.noticed_by {
+                assert_eq!(schedules.violation(), None, "{}", fault.name);
+            }
+        }
+    }
+
+    #[test]
+    fn every_fault_names_schedules_that_exist() {
+        for fault in all() {
             match &fault.noticed_by {
                 Noticer::Explorer(Schedules::Operator { scenario, .. }) => {
                     named(Scenario::ALL, scenario);
                 }
-                Noticer::Explorer(schedules) => {
-                    assert_eq!(schedules.violation(), None, "{}", fault.name);
+                Noticer::Explorer(Schedules::Library { seed, operations }) => {
+                    named(Seed::ALL, seed);
+                    for operation in operations {
+                        named(Op::ALL, operation);
+                    }
                 }
                 Noticer::Test { .. } => {}
             }

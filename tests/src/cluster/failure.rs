@@ -145,9 +145,7 @@ impl TestCluster {
             .filter(|(name, _)| name != Path::new("audit.log"))
             .map(|(name, text)| excerpt(&name.to_string_lossy(), text, &objects))
             .collect();
-        if report.is_empty() {
-            report = self.operators().logs();
-        }
+        report += &self.operators().logs();
         match keep(&logs) {
             Ok(folder) => format!("{report}\nThe full logs are in {}", folder.display()),
             Err(e) => format!("{report}\nThe full logs cannot be kept: {e}"),

@@ -320,8 +320,8 @@ impl Operators {
     pub fn logs(&self) -> String {
         let mut all = String::new();
         for (path, text) in self.read_logs() {
-            let skipped = text.lines().count().saturating_sub(40);
-            all += &format!("\n== {}\n", path.display());
+            let skipped = text.lines().count().saturating_sub(10);
+            all += &format!("\n== the end of {}\n", path.display());
             text.lines()
                 .skip(skipped)
                 .for_each(|line| all += &format!("{line}\n"));

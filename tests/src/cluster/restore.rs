@@ -45,8 +45,8 @@ impl TestCluster {
         let etcd = plane.etcd_client();
         let (after, revision) = writes::current(&etcd).await;
         let running = self.observers.agents.sandboxes();
-        for (pod, network) in running {
-            let reported = self.observers.agents.report_status(&pod, &network).await;
+        for (pod, _) in running {
+            let reported = self.observers.agents.report_status(&pod).await;
             reported.expect("the status is written");
         }
         let changes = differences(&before, &after);

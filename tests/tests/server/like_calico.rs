@@ -66,10 +66,20 @@ async fn cached<K: Kind>(store: &impl Table<K>) {
 #[tokio::test]
 #[ignore = "run by tests/long/variants"]
 async fn recorded_calls_have_the_same_effects_on_a_server() {
+    replay_on_a_server(1).await;
+}
+
+#[tokio::test]
+#[ignore = "needs tests/tools"]
+async fn every_fifth_recorded_call_has_the_same_effects_on_a_server() {
+    replay_on_a_server(5).await;
+}
+
+async fn replay_on_a_server(step: usize) {
     let plane = ControlPlane::start(ApiGroup::V1).await;
     let client = plane.client().await;
     let store = KubeStore::new(plane.connection().await, plane.group);
-    replay(async |objects| {
+    replay(step, async |objects| {
         plane.clear().await;
         remove_the_rest(&client).await;
         join_all(objects.iter().map(|object| put(&client, object))).await;

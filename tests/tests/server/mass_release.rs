@@ -186,7 +186,7 @@ async fn passes_with(config: OperatorConfig) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by tests/long/variants"]
+#[ignore = "needs tests/tools"]
 async fn releases_two_thousand_leaks_with_few_requests() {
     let mut config = OperatorConfig::default();
     // All at once: neither circuit breaker nor rate limit.

@@ -270,12 +270,10 @@ impl Programs {
     /// Returns what determines the result of a probe: its words, and the files that it may read.
     /// Releases share their equal files through links.
     pub fn inputs(&self, probe: &str) -> Vec<PathBuf> {
-        // These show what has become of the release's Lease, or belong to the test of its report.
-        const OWN: [&str; 7] = [
-            "LEASE", "GET", "doctor", "release", "lock", "REPORT", "unlock",
-        ];
+        // On a cluster, any other probe may depend on the Lease that the release has left.
+        const SHARED: [&str; 6] = ["show", "stuck", "room", "top", "adopt", "configure"];
         let words = probe.split([' ', '=', ',']);
-        let is_own = self.cluster.is_some() && words.clone().any(|word| OWN.contains(&word));
+        let is_own = self.cluster.is_some() && !words.clone().any(|word| SHARED.contains(&word));
         let resolve = |word| {
             self.release
                 .join(word)

@@ -56,9 +56,12 @@ impl Agents {
     ///
     /// # Errors
     /// The request failed.
-    pub async fn report_status(&self, name: &str, network: &Network) -> Result<(), String> {
+    pub async fn report_status(&self, name: &str) -> Result<(), String> {
         let (uid, _turn) = self.take_turn(name).await?;
-        self.reports(name, &uid).addresses(network).await
+        let Sandbox::Up(network, _) = self.state().pods[&uid].sandbox.clone() else {
+            return Ok(());
+        };
+        self.reports(name, &uid).addresses(&network).await
     }
 
     /// Waits for the current step of a pod, and holds back the next. Returns the UID of the pod.

@@ -78,13 +78,13 @@ pub fn in_memory(objects: &[Value]) -> MemStore {
         .store
 }
 
-/// Replays each call on a store that has only its objects.
-pub async fn replay<S: Datastore>(store_with: impl AsyncFn(&[Value]) -> S) {
+/// Replays every `step`-th call on a store that has only its objects.
+pub async fn replay<S: Datastore>(step: usize, store_with: impl AsyncFn(&[Value]) -> S) {
     let file = File::open(repo("tests/data/recorded/calls.jsonl.gz")).expect("exists");
     let reasons = std::fs::read_to_string(repo("tests/data/recorded/README.md")).expect("exists");
     let mut failures = Vec::new();
     let mut count = 0;
-    for line in BufReader::new(GzDecoder::new(file)).lines() {
+    for line in BufReader::new(GzDecoder::new(file)).lines().step_by(step) {
         let mut case: Value = serde_json::from_str(&line.expect("read")).expect("JSON");
         mend_queues(&mut case);
         let difference = case["difference"].as_str().unwrap_or_default();
@@ -101,7 +101,7 @@ pub async fn replay<S: Datastore>(store_with: impl AsyncFn(&[Value]) -> S) {
         count += 1;
     }
     assert!(failures.is_empty(), "{}", failures.join("\n"));
-    assert_eq!(count, 341);
+    assert_eq!(count, 341_usize.div_ceil(step));
 }
 
 async fn replay_one<S: Datastore>(store: S, case: &Value, difference: &str) -> Result<(), String> {

@@ -12,7 +12,7 @@ use crate::recorded::{in_memory, replay};
 
 #[tokio::test]
 async fn recorded_calls_have_the_same_effects_in_memory() {
-    replay(async |objects| in_memory(objects)).await;
+    replay(1, async |objects| in_memory(objects)).await;
 }
 
 /// Returns a pool whose eight addresses are all allocated, under these settings.
