@@ -260,7 +260,8 @@ fn adrift(state: &OperatorState, pod: &str, although: &str) -> Problem {
     let evidence = "the pod still renews its Lease, so it may release addresses. Without a working \
         kubelet, the pod receives no configuration changes, not even a pause";
     let withdraw = "if the pod is still the leader a minute later, set the Helm value \
-        config.mode=audit to revoke its permission to release addresses";
+        config.mode=audit to revoke its permission to release addresses. Add the change to your \
+        values file too, or the next upgrade will undo it";
     Problem {
         evidence: vec![evidence.into()],
         steps: vec![

@@ -2,7 +2,7 @@
 {{- define "ipam-operator.warnings" -}}
 {{- $config := include "ipam-operator.settings" . | fromYaml -}}
 {{- if include "ipam-operator.imageIsOfOtherVersion" . }}
-WARNING: the chart has version {{ .Chart.AppVersion }}, but the image {{ include "ipam-operator.image" . }} probably contains a different version of the operator. Build the image for this chart version, then upgrade with --reuse-values --set image.tag=TAG,image.digest= as described in docs/upgrading.md.
+WARNING: the chart has version {{ .Chart.AppVersion }}, but the image {{ include "ipam-operator.image" . }} probably contains a different version of the operator. Build the image for this chart version. Then set image.tag and remove image.digest in your values file, and upgrade as described in docs/upgrading.md.
 {{- end }}
 {{- if regexMatch "^(127\\.|\\[::1\\])" $config.server.listen }}
 WARNING: config.server.listen is a loopback address, but the kubelet and Prometheus connect to the pod's IP address. The probes will fail unless a sidecar forwards the requests.

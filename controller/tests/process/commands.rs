@@ -1,16 +1,22 @@
 //! Runs every command of the documentation on a cluster with the example's objects. Commands in
 //! code blocks run unchanged. Inline commands also run, or are at least parsed by their program.
+//! The module `takeover` runs its commands first, and checks their effects. The remaining commands
+//! run once each, even if several pages show them.
 //!
 //! Some commands differ from what a reader would run: `cargo run` starts the binaries built for the
 //! tests, commands that run until Ctrl-C are interrupted after some seconds, and a free port
-//! replaces the admin port. Without a kubelet, `helm --wait` does not wait, `kubectl port-forward`
-//! starts the operator on the forwarded port, and `kubectl exec` runs the command here. The module
-//! `logs` runs `kubectl logs` against pods.
+//! replaces the admin port. Without a kubelet, `helm --wait` does not wait, `helm test` starts no
+//! pod, `kubectl port-forward` starts the operator on the forwarded port, and `kubectl exec` runs
+//! the command here. The module `logs` runs `kubectl logs` against pods.
 
 mod emergencies;
+mod enforce_query;
 mod incidents;
 mod logs;
+mod takeover;
 
+use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
@@ -26,7 +32,6 @@ use super::repo;
 
 const INSTALL: &str =
     "helm upgrade --install ipam-operator charts/ipam-operator -n ipam-operator --create-namespace";
-const UNINSTALL: &str = "helm uninstall ipam-operator -n ipam-operator --ignore-not-found";
 /// Default of the admin port, which a program of the developer may be using.
 const ADMIN_PORT: &str = "9095";
 /// Start of a call of the shell function that `docs/operations.md` defines for all pages.
@@ -89,6 +94,8 @@ struct Shell {
     folder: tempfile::TempDir,
     kubeconfig: PathBuf,
     admin_port: String,
+    /// Scripts that have succeeded.
+    history: RefCell<BTreeSet<String>>,
 }
 
 impl Shell {
@@ -97,6 +104,7 @@ impl Shell {
             folder: tempfile::tempdir().expect("a folder"),
             kubeconfig: plane.access().kubeconfig.expect("a file"),
             admin_port: free_ports()[0].to_string(),
+            history: RefCell::default(),
         };
         let bin = shell.folder.path().join("bin");
         std::fs::create_dir(&bin).expect("made");
@@ -150,6 +158,7 @@ impl Shell {
             "helm",
             &format!(
                 "for word; do shift; [[ $word == --wait ]] || set -- \"$@\" \"$word\"; done\n\
+                 [[ $1 == test ]] && set -- \"$@\" --filter name=none\n\
                  exec {helm} \"$@\""
             ),
         );
@@ -186,15 +195,15 @@ impl Shell {
 
     fn run(&self, script: &str) -> Output {
         let path = std::env::var("PATH").unwrap_or_default();
-        let script = script.replace(ADMIN_PORT, &self.admin_port);
-        Command::new("timeout")
+        let adapted = script.replace(ADMIN_PORT, &self.admin_port);
+        let done = Command::new("timeout")
             .args([
                 "120",
                 "bash",
                 "-euo",
                 "pipefail",
                 "-c",
-                &format!("trap 'kill $(jobs -p) 2> /dev/null || true' EXIT\n{script}\n"),
+                &format!("trap 'kill $(jobs -p) 2> /dev/null || true' EXIT\n{adapted}\n"),
             ])
             .current_dir(self.folder.path())
             .env(
@@ -204,7 +213,18 @@ impl Shell {
             .env("HOME", self.folder.path())
             .env("KUBECONFIG", &self.kubeconfig)
             .output()
-            .expect("bash runs")
+            .expect("bash runs");
+        if done.status.success() {
+            self.history.borrow_mut().insert(script.to_owned());
+        }
+        done
+    }
+
+    /// Runs a script that must succeed, unless it has succeeded before.
+    fn run_once(&self, page: &Path, script: &str) {
+        if !self.history.borrow().contains(script) {
+            self.run_ok(page, script);
+        }
     }
 
     /// Runs an operator until it has created its Lease.
@@ -263,67 +283,44 @@ async fn install_kube_controllers(plane: &ControlPlane) {
     .await;
 }
 
+fn run_inline(shell: &Shell, page: &Path, command: &str) {
+    if command.starts_with("ipam-operator ") {
+        let first = command.split('|').next().expect("a part");
+        ipam_operator::args::Cli::try_parse_from(first.split_whitespace())
+            .unwrap_or_else(|e| panic!("{}: {command}: {e}", page.display()));
+    } else if command.starts_with("ipamctl ") && command.split(' ').count() == 2 {
+        // The text only names the command.
+        shell.run_once(page, &format!("{command} --help"));
+    } else if command.contains(" port-forward ") {
+        // The command runs until it is interrupted, and must have served its port by then.
+        let script = format!("{command} &\ncurl --output /dev/null localhost:{ADMIN_PORT}/");
+        shell.run_once(page, &script);
+    } else {
+        shell.run_once(page, command);
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs tests/tools"]
 async fn documented_commands_succeed() {
     let plane = start_cluster(ApiGroup::V3, "examples/leaky-cluster.v3.yaml").await;
     install_kube_controllers(&plane).await;
     let shell = Shell::new(&plane);
-    let count = tokio::task::spawn_blocking(move || {
-        let mut count = (0, 0);
-        shell.run_ok(&repo("README.md"), INSTALL);
-        shell.leave_a_lease("ipam-operator");
-        for page in pages() {
-            let blocks = blocks(&std::fs::read_to_string(&page).expect("found"));
-            let any = |text: &str| blocks.iter().any(|block| block.contains(text));
-            if any("helm install ") || any("helm upgrade --install ") {
-                shell.run_ok(&page, UNINSTALL);
-            } else if any(" -n ipam-operator ") || any(SET_VALUE) {
-                // The page is about an operator that is already installed.
-                shell.run_ok(&page, INSTALL);
-            }
-            for block in &blocks {
-                shell.run_ok(&page, block);
-                count.0 += 1;
-            }
-            if any("| kubectl apply ") {
-                // Helm would conflict with kubectl over the fields.
-                shell.run_ok(&page, UNINSTALL);
-            }
+    takeover::from_installation_to_removal(&shell).await;
+
+    shell.run_ok(&repo("README.md"), INSTALL);
+    shell.leave_a_lease("ipam-operator");
+    for page in pages() {
+        for block in blocks(&std::fs::read_to_string(&page).expect("found")) {
+            shell.run_once(&page, &block);
         }
-        shell.run_ok(&repo("README.md"), INSTALL);
-        // The inline commands of these pages lock and split; the tests of `ipamctl` parse them.
-        let is_parsed = |page: &Path| page.ends_with("ipamctl.md") || page.ends_with("commands.md");
-        for page in pages().into_iter().filter(|page| !is_parsed(page)) {
-            for command in inline_commands(&std::fs::read_to_string(&page).expect("found")) {
-                count.1 += 1;
-                let words = command
-                    .split('|')
-                    .next()
-                    .expect("a part")
-                    .split_whitespace();
-                if command.starts_with("ipam-operator ") {
-                    ipam_operator::args::Cli::try_parse_from(words)
-                        .unwrap_or_else(|e| panic!("{}: {command}: {e}", page.display()));
-                } else if command.starts_with("ipamctl ") && command.split(' ').count() == 2 {
-                    // The text only names the command.
-                    shell.run_ok(&page, &format!("{command} --help"));
-                } else if command.contains(" port-forward ") {
-                    // The command runs until it is interrupted, and must have served its port by
-                    // then.
-                    shell.run_ok(
-                        &page,
-                        &format!("{command} &\ncurl --output /dev/null localhost:{ADMIN_PORT}/"),
-                    );
-                } else {
-                    shell.run_ok(&page, &command);
-                }
-            }
+    }
+    // The inline commands of these pages lock and split; the tests of `ipamctl` parse them.
+    let is_parsed = |page: &Path| page.ends_with("ipamctl.md") || page.ends_with("commands.md");
+    for page in pages().into_iter().filter(|page| !is_parsed(page)) {
+        for command in inline_commands(&std::fs::read_to_string(&page).expect("found")) {
+            run_inline(&shell, &page, &command);
         }
-        count
-    });
-    let (blocks, inline) = count.await.expect("done");
-    say(format_args!(
-        "ran {blocks} code blocks and {inline} inline commands"
-    ));
+    }
+    say(format_args!("ran {} scripts", shell.history.borrow().len()));
 }

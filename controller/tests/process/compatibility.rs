@@ -176,12 +176,16 @@ async fn programs_succeed_each_release_on_an_api_server() {
 
 #[test]
 fn every_exception_is_used_and_on_the_upgrade_page() {
-    let page = read(repo("docs/upgrading.md"));
     let exceptions = exceptions();
     for e in &exceptions {
+        let page = if matches!(e.reason, Reason::RustSignature) {
+            "tests/compat/rust-changes.md"
+        } else {
+            "docs/upgrading.md"
+        };
         assert!(
-            page.contains(&e.page),
-            "describe this in docs/upgrading.md: {e:?}"
+            read(repo(page)).contains(&e.page),
+            "describe this in {page}: {e:?}"
         );
         let allowed = match e.reason {
             Reason::CorrectedResult => true,

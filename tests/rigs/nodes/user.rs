@@ -28,21 +28,23 @@ fn chart() -> String {
     std::env::var("IPAM_CHART").unwrap_or_else(|_| "charts/ipam-operator".into())
 }
 
-/// Returns the README's command that begins with `helm VERB`, with additional options.
-pub fn readme_helm(verb: &str, options: &str) -> String {
-    documented_helm("README.md", verb, options)
+/// Returns a script that creates the values file with a short grace period, and runs the README's
+/// installation command with additional options.
+pub fn readme_install(options: &str) -> String {
+    format!(
+        "sed \"s/REGISTRY/images.invalid/; s/TAG/$('{}')/; s/15m/{}s/\" '{}' > values.yaml &&\n\
+         {} {options}",
+        repo("release/tag").display(),
+        GRACE.as_secs(),
+        repo("examples/values.yaml").display(),
+        documented_upgrade("README.md"),
+    )
 }
 
-/// Returns the first command on a page that begins with `helm VERB`, with additional options.
-fn documented_helm(page: &str, verb: &str, options: &str) -> String {
-    let start = format!("helm {verb} ");
-    let block = block(page, &start);
-    let line = block.lines().find(|line| line.starts_with(&start));
-    let line = line
-        .expect("a command")
-        .replace("REGISTRY", "images.invalid")
-        .replace("charts/ipam-operator", &chart());
-    format!("cd '{}' && {line} {options}", repo("").display())
+/// Returns the command on a page that applies the values file.
+fn documented_upgrade(page: &str) -> String {
+    let chart = format!("'{}'", repo(&chart()).display());
+    block(page, "helm upgrade ").replace("charts/ipam-operator", &chart)
 }
 
 /// Returns whether a text contains the kind of an address conflict.
@@ -56,17 +58,18 @@ impl Cluster {
     /// Installs the operator as the README says, with a short grace period and further options of
     /// Helm, and waits until it is in enforce mode.
     pub async fn install(&self, options: &str) {
-        let grace = format!("config.gc.leakGracePeriod={}s", GRACE.as_secs());
-        let options = format!("--set {grace} {options}");
-        self.terminal.run(&readme_helm("install", &options)).await;
+        self.terminal.run(&readme_install(options)).await;
         self.enforce().await;
     }
 
-    /// Runs the manual's command for enforce mode, with a short grace period, and waits until it
-    /// has taken effect.
+    /// Switches to enforce mode as the manual says, and waits until that has taken effect.
     pub async fn enforce(&self) {
-        let grace = format!("--set config.gc.leakGracePeriod={}s", GRACE.as_secs());
-        let upgrade = documented_helm("docs/migration.md", "upgrade", &grace);
+        // The file must also have the values that a scenario has passed as options.
+        let save = block("docs/upgrading.md", "helm get values ");
+        self.terminal.run(&save).await;
+        let edit = "sed -i 's/mode: audit/mode: enforce/' values.yaml";
+        self.terminal.run(edit).await;
+        let upgrade = documented_upgrade("docs/migration.md");
         self.terminal.run(&upgrade).await;
         self.until_in_mode("enforce").await;
     }

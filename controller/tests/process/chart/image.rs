@@ -13,16 +13,20 @@ impl Installation<'_> {
         let deployment = self.object("apps/v1", "Deployment").await;
         deployment["spec"]["template"]["spec"]["containers"][0]["image"].clone()
     }
-}
 
-/// Returns the flags of the first upgrade in the manual, for an image with this tag.
-fn documented_flags(tag: &str) -> String {
-    let page = std::fs::read_to_string(repo("docs/upgrading.md")).expect("found");
-    let start = format!("helm upgrade {NAME} {CHART} -n {NAME} ");
-    let flags = page.lines().find_map(|line| line.strip_prefix(&start));
-    let flags = flags.expect("a command").replace("$(release/tag)", tag);
-    // Without a kubelet, no pod becomes ready.
-    flags.replace(" --wait", "")
+    /// Saves the installed values, edits the image and upgrades, as the manual says. Returns the
+    /// notes.
+    fn upgrade_as_documented(&self, tag: &str) -> String {
+        let saved = self.helm(&["get", "values"], &["-o", "yaml"]);
+        let mut values: Value = yaml_serde::from_str(&saved).expect("YAML");
+        let image = values["image"].as_object_mut().expect("an image");
+        image.insert("tag".into(), tag.into());
+        image.remove("digest");
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        std::fs::write(file.path(), values.to_string()).expect("written");
+        let path = file.path().to_str().expect("text");
+        self.upgrade(CHART, &["--install", "-f", path])
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -32,8 +36,6 @@ async fn the_documented_upgrade_replaces_every_stored_image() {
     let done = Command::new(repo("release/tag")).output().expect("runs");
     let tag = String::from_utf8(done.stdout).expect("text");
     let tag = tag.trim();
-    let flags = documented_flags(tag);
-    let flags: Vec<&str> = flags.split(' ').collect();
     let digest = format!("image.digest=sha256:{}", "0".repeat(64));
     for (name, stored, is_pinned) in [
         ("default", "image.tag=", false),
@@ -50,7 +52,7 @@ async fn the_documented_upgrade_replaces_every_stored_image() {
         assert_eq!(installation.image().await == old_image, is_pinned, "{name}");
         assert_eq!(notes.contains(WARNING), is_pinned, "{name}: {notes}");
 
-        let notes = installation.upgrade(CHART, &flags);
+        let notes = installation.upgrade_as_documented(tag);
         let new_image = format!("r.example/ipam-operator:{tag}");
         assert_eq!(installation.image().await, new_image, "{name}");
         assert!(notes.contains("runs in enforce mode"), "{name}: {notes}");

@@ -2,22 +2,23 @@
 
 use ipam_tests::control_plane::helm;
 
-use super::CHART;
+use super::{CHART, NAME};
 use crate::repo;
 
-const ENFORCE: &str = "--set config.mode=enforce";
-
 fn notes(values: &str) -> String {
-    let install = ["install", "x", CHART, "--dry-run=client", "--set", values];
+    let install = [
+        "install",
+        NAME,
+        CHART,
+        "-n",
+        NAME,
+        "--dry-run=client",
+        "--set",
+        values,
+    ];
     let output = helm(&install).unwrap_or_else(|e| panic!("{values}: {e}"));
     let (_, notes) = output.split_once("\nNOTES:\n").expect("notes");
     notes.to_owned()
-}
-
-/// Returns what a text adds to the option that switches to enforce mode.
-fn values_beside_enforce(text: &str) -> &str {
-    let (_, rest) = text.split_once(ENFORCE).expect("a command");
-    rest.split(['\n', '`']).next().unwrap_or_default()
 }
 
 #[test]
@@ -26,9 +27,9 @@ fn notes_promise_releases_only_if_the_operator_makes_them() {
     let promise = "releases leaked IP addresses.";
     assert!(notes("config.mode=enforce,config.paused=no").contains(promise));
     for (values, hint) in [
-        ("config.paused=true", "--set config.paused=false"),
-        ("config.paused=yes", "--set config.paused=false"),
-        ("replicaCount=0", "--set replicaCount=2"),
+        ("config.paused=true", "remove config.paused"),
+        ("config.paused=yes", "remove config.paused"),
+        ("replicaCount=0", "set replicaCount to 2"),
         ("config.gc.leakGracePeriod=0s", "only on deleted nodes"),
     ] {
         let notes = notes(&format!("config.mode=enforce,{values}"));
@@ -39,17 +40,27 @@ fn notes_promise_releases_only_if_the_operator_makes_them() {
 
 #[test]
 #[ignore = "needs tests/tools"]
-fn chart_and_manual_switch_to_enforce_mode_with_the_same_values() {
+fn chart_and_manual_apply_the_values_file_with_the_same_command() {
+    let inherited = notes("config.mode=audit").replace("CHART", CHART);
+    let command = |start| {
+        let mut lines = inherited.lines().map(str::trim);
+        lines.find(|line| line.starts_with(start)).expect(start)
+    };
     let read = |path| std::fs::read_to_string(repo(path)).expect("found");
-    let guide = read("docs/migration.md");
-    let expected = values_beside_enforce(&guide);
-    assert_eq!(values_beside_enforce(&notes("config.mode=audit")), expected);
-    assert_eq!(
-        values_beside_enforce(&read("charts/ipam-operator/README.md")),
-        expected
-    );
+    for page in [
+        "README.md",
+        "charts/ipam-operator/README.md",
+        "docs/install.md",
+        "docs/migration.md",
+        "docs/operations.md",
+        "docs/upgrading.md",
+    ] {
+        assert!(read(page).contains(command("helm upgrade ")), "{page}");
+    }
+    assert!(read("docs/upgrading.md").contains(command("helm get values ")));
 
-    // The command must not overwrite a grace period that the user has chosen.
-    let chosen = notes("config.gc.leakGracePeriod=1h");
-    assert_eq!(values_beside_enforce(&chosen), "");
+    // The notes ask for a grace period only if the user has not chosen one.
+    let key = "config.gc.leakGracePeriod";
+    assert!(inherited.contains(key));
+    assert!(!notes(&format!("{key}=1h")).contains(key));
 }

@@ -1,9 +1,7 @@
 //! Follows the manual's stop and start under another name, in a namespace with other Leases.
 
-use ipam_objects::ApiGroup;
-
+use super::Shell;
 use super::incidents::{OPERATIONS, blocks_below, output, set_value_script};
-use super::{Shell, start_cluster};
 
 /// Makes the changes that the manual asks of a reader with the release `net` in `kube-system`.
 fn with_our_names(block: &str) -> String {
@@ -49,76 +47,65 @@ fn releases(shell: &Shell) -> bool {
     changes.contains("10.48.7.10 ")
 }
 
-async fn on_a_cluster(follow: fn(&Shell)) {
-    let plane = start_cluster(ApiGroup::V3, "examples/leaky-cluster.v3.yaml").await;
-    let shell = Shell::new(&plane);
-    let followed = tokio::task::spawn_blocking(move || {
-        shell.script("set_chart_value", &with_our_names(&set_value_script()));
-        shell.leave_a_lease("kube-system");
-        follow(&shell);
-    });
-    followed.await.expect("done");
+pub(super) fn follow_under_another_name(shell: &Shell) {
+    shell.script("set_chart_value", &with_our_names(&set_value_script()));
+    shell.leave_a_lease("kube-system");
+    stop_start_pause_and_permit_work_without_a_helm_release(shell);
+    after_the_start_no_upgrade_or_its_rollback_brings_the_stop_back(shell);
+    output(shell, "kubectl -n kube-system delete lease ipam-operator");
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs tests/tools"]
-async fn stop_start_pause_and_permit_work_without_a_helm_release() {
-    on_a_cluster(|shell| {
-        let template = &blocks_below("docs/install.md", "Argo CD, Flux and kustomize")[0];
-        let apply = |values: &str| {
-            let values = format!("--set config.mode=enforce,{values} |");
-            output(shell, &with_our_names(template).replace('|', &values));
-        };
-        let [stop, withdraw, _] = steps();
-        apply("replicaCount=2");
+fn stop_start_pause_and_permit_work_without_a_helm_release(shell: &Shell) {
+    let template = &blocks_below("docs/install.md", "Argo CD, Flux and kustomize")[0];
+    let apply = |values: &str| {
+        let values = format!("--set config.mode=enforce,{values} |");
+        output(shell, &with_our_names(template).replace('|', &values));
+    };
+    let [stop, withdraw, _] = steps();
+    apply("replicaCount=2");
+    output(shell, &stop);
+    assert_state(shell, "0", "yes");
+    output(shell, &withdraw);
+    assert_state(shell, "0", "no");
+    apply("replicaCount=0,config.mode=audit");
+    assert_state(shell, "0", "no");
+    apply("replicaCount=2,resources.limits.memory=2Gi");
+    assert_state(shell, "2", "yes");
+    assert!(releases(shell));
+
+    apply("config.paused=true");
+    assert!(!releases(shell));
+    let tight = "config.brake.minAddresses=1,config.brake.maxShare=1%";
+    apply(tight);
+    assert!(!releases(shell));
+    let permit = &blocks_below(OPERATIONS, "Permit a mass release")[0];
+    apply(&permit.replace("set_chart_value ", &format!("{tight},")));
+    assert!(releases(shell));
+
+    let errors = shell.run(permit).stderr;
+    assert_eq!(
+        String::from_utf8_lossy(&errors),
+        "Error: release: not found\n"
+    );
+    let remove = &blocks_below("docs/install.md", "Remove the operator")[1];
+    output(shell, &with_our_names(remove));
+}
+
+fn after_the_start_no_upgrade_or_its_rollback_brings_the_stop_back(shell: &Shell) {
+    let [stop, withdraw, start] = steps();
+    // Helm 3 applies on the client.
+    for server_side in [true, false] {
+        let install = "helm install net charts/ipam-operator -n kube-system";
+        output(shell, &format!("{install} --server-side={server_side}"));
         output(shell, &stop);
-        assert_state(shell, "0", "yes");
+        output(shell, "set_chart_value config.mode=enforce");
         output(shell, &withdraw);
         assert_state(shell, "0", "no");
-        apply("replicaCount=0,config.mode=audit");
-        assert_state(shell, "0", "no");
-        apply("replicaCount=2,resources.limits.memory=2Gi");
+        output(shell, &start);
         assert_state(shell, "2", "yes");
-        assert!(releases(shell));
-
-        apply("config.paused=true");
-        assert!(!releases(shell));
-        let tight = "config.brake.minAddresses=1,config.brake.maxShare=1%";
-        apply(tight);
-        assert!(!releases(shell));
-        let permit = &blocks_below(OPERATIONS, "Permit a mass release")[0];
-        apply(&permit.replace("set_chart_value ", &format!("{tight},")));
-        assert!(releases(shell));
-
-        let errors = shell.run(permit).stderr;
-        assert_eq!(
-            String::from_utf8_lossy(&errors),
-            "Error: release: not found\n"
-        );
-    })
-    .await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs tests/tools"]
-async fn after_the_start_no_upgrade_or_its_rollback_brings_the_stop_back() {
-    on_a_cluster(|shell| {
-        let [stop, withdraw, start] = steps();
-        // Helm 3 applies on the client.
-        for server_side in [true, false] {
-            let install = "helm install net charts/ipam-operator -n kube-system";
-            output(shell, &format!("{install} --server-side={server_side}"));
-            output(shell, &stop);
-            output(shell, "set_chart_value config.mode=enforce");
-            output(shell, &withdraw);
-            assert_state(shell, "0", "no");
-            output(shell, &start);
-            assert_state(shell, "2", "yes");
-            output(shell, "set_chart_value config.mode=audit");
-            output(shell, "helm rollback net -n kube-system");
-            assert_state(shell, "2", "yes");
-            output(shell, "helm uninstall net -n kube-system");
-        }
-    })
-    .await;
+        output(shell, "set_chart_value config.mode=audit");
+        output(shell, "helm rollback net -n kube-system");
+        assert_state(shell, "2", "yes");
+        output(shell, "helm uninstall net -n kube-system");
+    }
 }

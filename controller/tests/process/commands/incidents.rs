@@ -8,8 +8,9 @@ use ipam::{AutoAssign, Ipam, Outcome, Release, SystemClock, Use};
 use ipam_client::KubeStore;
 use ipam_monitoring::rules::ALERTS;
 use ipam_objects::ApiGroup;
+use ipam_tests::control_plane::ControlPlane;
 
-use super::{SET_VALUE, Shell, blocks, repo, start_cluster};
+use super::{SET_VALUE, Shell, blocks, emergencies, repo, start_cluster};
 
 pub(super) const OPERATIONS: &str = "docs/operations.md";
 pub(super) const RUNBOOKS: &str = "docs/runbooks.md";
@@ -29,7 +30,7 @@ pub(super) fn blocks_below(page: &str, heading: &str) -> Vec<String> {
 
 /// Returns a script that defines the manual's function `set_chart_value`, and calls it.
 pub(super) fn set_value_script() -> String {
-    let definition = &blocks_below(OPERATIONS, "Changing one setting")[0];
+    let definition = &blocks_below(OPERATIONS, "Changing one setting")[1];
     format!("{definition}\n{SET_VALUE}\"$@\"")
 }
 
@@ -74,7 +75,7 @@ fn install_and_remove_the_clone(shell: &Shell) {
     output(shell, script);
 }
 
-fn follow_the_pause(shell: &Shell) {
+fn pause_ends_releases_and_keeps_the_installed_chart(shell: &Shell) {
     let [pause, resume] = &blocks_below(OPERATIONS, "Pausing the operator")[..] else {
         panic!("one block pauses, and one ends the pause");
     };
@@ -124,15 +125,6 @@ fn replicas(shell: &Shell) -> String {
     output(shell, script)
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs tests/tools"]
-async fn documented_pause_ends_releases_and_keeps_the_installed_chart() {
-    let plane = start_cluster(ApiGroup::V3, "examples/leaky-cluster.v3.yaml").await;
-    let shell = Shell::new(&plane);
-    let followed = tokio::task::spawn_blocking(move || follow_the_pause(&shell));
-    followed.await.expect("done");
-}
-
 #[test]
 fn every_alert_runbook_has_meaning_impact_diagnosis_and_fix() {
     let labels = ["**Meaning.**", "**Impact.**", "**Diagnosis.**", "**Fix.**"];
@@ -147,11 +139,8 @@ fn every_alert_runbook_has_meaning_impact_diagnosis_and_fix() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs tests/tools"]
-async fn runbook_finds_and_protects_a_wrongly_released_address() {
-    let plane = start_cluster(ApiGroup::V3, "examples/leaky-cluster.v3.yaml").await;
-    let shell = Shell::new(&plane);
+async fn runbook_finds_and_protects_a_wrongly_released_address(plane: &ControlPlane) {
+    let shell = Shell::new(plane);
     let [first_aid, reserve] = &blocks_below(RUNBOOKS, "After a wrong release")[..] else {
         panic!("one block stops and adopts, and one reserves");
     };
@@ -187,4 +176,15 @@ async fn runbook_finds_and_protects_a_wrongly_released_address() {
 
     let listed = output(&shell, adopt);
     assert!(listed.contains("Nothing to adopt"), "{listed}");
+}
+
+/// The procedures share an API server, which is expensive to start. All but the last one remove
+/// their installation and leave the IPAM objects unchanged.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs tests/tools"]
+async fn emergency_procedures_have_their_documented_effects() {
+    let plane = start_cluster(ApiGroup::V3, "examples/leaky-cluster.v3.yaml").await;
+    emergencies::follow_under_another_name(&Shell::new(&plane));
+    pause_ends_releases_and_keeps_the_installed_chart(&Shell::new(&plane));
+    runbook_finds_and_protects_a_wrongly_released_address(&plane).await;
 }

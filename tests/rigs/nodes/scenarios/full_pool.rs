@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use crate::cluster::Cluster;
-use crate::user::{GRACE, OPERATOR, readme_helm};
+use crate::user::{OPERATOR, readme_install};
 use crate::workloads::{anywhere, on};
 
 const HOST_NETWORK: &str = "hostNetwork=true";
@@ -50,8 +50,7 @@ pub async fn of_pods(cluster: &Cluster) {
     cluster.lose_dels("batch");
     cluster.deploy("batch", 1, on("n1")).await;
 
-    let grace = format!("config.gc.leakGracePeriod={}s", GRACE.as_secs());
-    let install = readme_helm("install", &format!("--set {grace} --timeout 10s"));
+    let install = readme_install("--timeout 10s");
     let helm = cluster.terminal.attempt(&install).await;
     assert_ne!(helm.status, 0, "the operator has found addresses");
     cluster.until_refused(OPERATOR, 2).await;
@@ -65,8 +64,7 @@ pub async fn of_pods(cluster: &Cluster) {
     cluster.expect(names_the_way_out, "doctor does not offer hostNetwork");
 
     // As the page on installation says for a Helm that has run into its timeout.
-    let again = readme_helm("install", &format!("--set {grace} --set {HOST_NETWORK}"));
-    let again = again.replace("helm install", "helm upgrade --install");
+    let again = readme_install(&format!("--set {HOST_NETWORK}"));
     cluster.terminal.run(&again).await;
     cluster.enforce().await;
 

@@ -23,7 +23,7 @@ type Requests = BTreeMap<(Verb, &'static str), u64>;
 type Library = Ipam<KubeStore, SystemClock>;
 
 /// Times of Calico's library for the same work, in GETs by name. They were measured outside this
-/// project; `docs/performance.md` has the version and the method.
+/// project, under the conditions that the program prints.
 const CALICO: [(&str, u32); 4] = [
     ("AutoAssign, block at hand", 112),
     ("AutoAssign, first block of a host", 110),
@@ -206,7 +206,10 @@ async fn main() {
     }
     .percentile(0.5);
     println!("median GET by name: {unit:.2} ms");
-    println!("the column Calico is not measured by this program: see docs/performance.md");
+    println!(
+        "the column Calico was measured outside this project: commit 87c15906f2 (August 2026) on \
+         two cores with kube-apiserver 1.37, where the median GET took 0.9 ms"
+    );
     println!(
         "| work | requests | p50 | Calico | p90 | by verb and kind |\n|---|---|---|---|---|---|"
     );

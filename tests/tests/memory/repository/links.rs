@@ -6,7 +6,7 @@ use ipam_tests::{files, repo};
 use pulldown_cmark::{Event, Options, Parser, Tag, TagEnd};
 
 /// The pages that a release names. The section of each alert is checked with the alerts.
-const RELEASED: [&str; 34] = [
+const RELEASED: [&str; 40] = [
     "README.md#install-it",
     "docs/configuration.md#large-clusters",
     "docs/dumps.md",
@@ -17,14 +17,19 @@ const RELEASED: [&str; 34] = [
     "docs/library.md",
     "docs/metrics.md",
     "docs/migration.md",
+    "docs/migration.md#going-back",
     "docs/operations.md#large-clusters",
+    "docs/operations.md#permit-a-mass-release",
+    "docs/operations.md#starting-it-again",
     "docs/operations.md#stopping-the-operator",
     "docs/performance.md",
     "docs/reference/configuration.md#configuration-keys",
     "docs/reference/metrics.md#dashboards-and-alerts",
     "docs/reference/rules.md",
+    "docs/reference/rules.md#filtered-lists-of-pods",
     "docs/rules.md",
     "docs/runbooks.md#a-pool-over-another-network",
+    "docs/runbooks.md#a-reserved-pool",
     "docs/runbooks.md#adding-a-pool",
     "docs/runbooks.md#after-a-restore-of-etcd",
     "docs/runbooks.md#after-a-wrong-release",
@@ -32,6 +37,7 @@ const RELEASED: [&str; 34] = [
     "docs/runbooks.md#during-the-migration-to-v3",
     "docs/runbooks.md#lowering-the-cooldown",
     "docs/runbooks.md#overlapping-blocks",
+    "docs/runbooks.md#overlapping-pools",
     "docs/runbooks.md#pods-of-another-plugin",
     "docs/runbooks.md#pods-without-an-address",
     "docs/runbooks.md#restarting-pods",
