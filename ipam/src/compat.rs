@@ -1,7 +1,7 @@
 //! Names of version 251a9ad that have been renamed since.
 //!
 //! Each module is re-exported by the module of the same name, and `root` by the crate. Nothing else
-//! in the crate uses these names. `tests/compat/rust-changes.md` lists what could not be kept.
+//! in the crate uses these names. `tests/compat/old-interfaces.md` lists what could not be kept.
 
 #![expect(deprecated, reason = "the old names refer to each other")]
 

@@ -1,6 +1,6 @@
 # What a release offered, and later ones cannot. `page` is the text that tells users, in
 # docs/upgrading.md. `probe` and `facts` are lines of the release's surface; for a Rust signature,
-# `probe` is the name in the comments of its program, and `page` is in rust-changes.md.
+# `probe` is the name in the comments of its program, and `page` is in old-interfaces.md.
 # The exceptions of the chart are in its own tests.
 #
 # Reasons: corrected-result, and only for 251a9ad: rust-signature, holder-identity, audit-message.

@@ -179,7 +179,7 @@ fn every_exception_is_used_and_on_the_upgrade_page() {
     let exceptions = exceptions();
     for e in &exceptions {
         let page = if matches!(e.reason, Reason::RustSignature) {
-            "tests/compat/rust-changes.md"
+            "tests/compat/old-interfaces.md"
         } else {
             "docs/upgrading.md"
         };
