@@ -153,12 +153,15 @@ impl Shell {
         // `tests/run` cannot run inside itself; `readme.rs` tests how it is called.
         std::fs::create_dir(shell.folder.path().join("tests")).expect("made");
         shell.script("../tests/run", "");
+        // Helm spends most of its time on the OpenAPI schemas. The tests of the chart validate the
+        // same objects.
         let helm = tool("helm").display().to_string();
         shell.script(
             "helm",
             &format!(
                 "for word; do shift; [[ $word == --wait ]] || set -- \"$@\" \"$word\"; done\n\
                  [[ $1 == test ]] && set -- \"$@\" --filter name=none\n\
+                 [[ $1 =~ ^(install|upgrade)$ ]] && set -- \"$@\" --disable-openapi-validation\n\
                  exec {helm} \"$@\""
             ),
         );

@@ -15,7 +15,7 @@ use std::time::Duration;
 use ipam::mem::StoredKind;
 use ipam::model::{AffinityKind, BlockKind, ClusterKind, Config, ConfigKind, HandleKind, PoolKind};
 use ipam::{ErrorClass, StoreError, Table};
-use ipam_client::{Dependency, KubeStore};
+use ipam_client::{Connection, Dependency, KubeStore};
 use ipam_objects::update::{ResourceKind, SyncState};
 use ipam_objects::{ApiGroup, Update};
 use ipam_operator::observe::dependencies::Dependencies;
@@ -242,6 +242,8 @@ fn container(alert: &str, replica: usize) -> Value {
 /// An API server with the objects of the example, and a folder with the programs.
 struct Example {
     plane: ControlPlane,
+    /// Shared by all requests, because each new connection costs a TLS handshake.
+    connection: Connection,
     folder: tempfile::TempDir,
 }
 
@@ -258,7 +260,12 @@ impl Example {
         );
         std::fs::write(&kubectl, script).expect("written");
         std::fs::set_permissions(kubectl, Permissions::from_mode(0o755)).expect("may be run");
-        let example = Self { plane, folder };
+        let connection = plane.connection().await;
+        let example = Self {
+            plane,
+            connection,
+            folder,
+        };
         example.fill().await;
         example
     }
@@ -280,9 +287,8 @@ impl Example {
         copy::<BlockKind>(&world, &store).await;
         copy::<AffinityKind>(&world, &store).await;
         copy::<HandleKind>(&world, &store).await;
-        let client = self.plane.client().await;
         for namespace in ["shop", "batch", "ipam-operator"] {
-            create_namespace(&client, namespace).await;
+            create_namespace(&self.connection.client(), namespace).await;
         }
         let workload = json!({ "name": "x", "image": "x" });
         for line in script.lines() {
@@ -290,7 +296,7 @@ impl Example {
                 ["node", name] => {
                     let node = json!({ "apiVersion": "v1", "kind": "Node",
                         "metadata": { "name": name } });
-                    create(&client, "/api/v1/nodes", &node).await;
+                    create(&self.connection.client(), "/api/v1/nodes", &node).await;
                 }
                 ["pod", pod, "on", node, "ips", ip] => {
                     let status =
@@ -307,7 +313,12 @@ impl Example {
             "metadata": { "name": "web-32.1" }, "reason": "FailedCreatePodSandBox",
             "message": of_calico(BLOCK_LIMIT),
             "involvedObject": { "kind": "Pod", "namespace": "shop", "name": "web-32" } });
-        create(&client, "/api/v1/namespaces/shop/events", &event).await;
+        create(
+            &self.connection.client(),
+            "/api/v1/namespaces/shop/events",
+            &event,
+        )
+        .await;
     }
 
     async fn create_pod(&self, pod: &str, node: &str, status: &Value, container: &Value) {
@@ -318,16 +329,20 @@ impl Example {
             "hostNetwork": namespace == "ipam-operator",
             "containers": [container] } });
         let path = format!("/api/v1/namespaces/{namespace}/pods");
-        create(&self.plane.client().await, &path, &object).await;
+        create(&self.connection.client(), &path, &object).await;
         self.set_status(&format!("{path}/{name}"), status).await;
     }
 
     async fn set_status(&self, path: &str, status: &Value) {
-        let client = self.plane.client().await;
-        let object = client.request::<Value>(get(path)).await;
+        let object = self.connection.client().request::<Value>(get(path)).await;
         let mut object = object.expect("exists");
         object["status"] = status.clone();
-        replace(&client, &format!("{path}/status"), &object).await;
+        replace(
+            &self.connection.client(),
+            &format!("{path}/status"),
+            &object,
+        )
+        .await;
     }
 
     /// Starts the replicas of the operator in the situation of an alert.
@@ -369,7 +384,7 @@ impl Example {
             let pod = pod.replace('/', "/pods/");
             // No kubelet confirms the end of the pod.
             let path = format!("/api/v1/namespaces/{pod}?gracePeriodSeconds=0");
-            remove(&self.plane.client().await, &path).await;
+            remove(&self.connection.client(), &path).await;
         }
         std::fs::remove_file(self.folder.path().join("log")).expect("removed");
     }

@@ -98,7 +98,7 @@ fn after_the_start_no_upgrade_or_its_rollback_brings_the_stop_back(shell: &Shell
         let install = "helm install net charts/ipam-operator -n kube-system";
         output(shell, &format!("{install} --server-side={server_side}"));
         output(shell, &stop);
-        output(shell, "set_chart_value config.mode=enforce");
+        output(shell, "set_chart_value config.mode=enforce,replicaCount=0");
         output(shell, &withdraw);
         assert_state(shell, "0", "no");
         output(shell, &start);

@@ -94,6 +94,6 @@ fn the_query_approves_enforce_mode_only_after_a_week_without_mistakes() {
         .arg(file.path())
         .output()
         .expect("promtool runs");
-    let errors = String::from_utf8_lossy(&done.stderr);
-    assert!(done.status.success(), "{errors}");
+    let output = String::from_utf8([done.stdout, done.stderr].concat()).expect("text");
+    assert!(done.status.success(), "{output}");
 }
