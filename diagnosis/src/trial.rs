@@ -51,9 +51,7 @@ pub use self::check::Refusal;
 pub(crate) use self::check::{Harm, Loser};
 pub(crate) use self::new_pool::NewPool;
 pub use self::new_pool::{default_pool, model_of};
-pub(crate) use self::steps::{
-    POOL_LIST, check_reservation, despite, edit_installation, edit_pool, serves_only_by_name,
-};
+pub(crate) use self::steps::{POOL_LIST, check_reservation, despite, edit_installation, edit_pool};
 
 /// Maximum number of pools that are added so that another change takes nobody's last room.
 const MAX_ADDED_POOLS: usize = 4;

@@ -6,6 +6,9 @@
 //! requests compete for the same addresses. [`Capacity::survey`] counts how many addresses each node
 //! would get.
 
+// Public only for the other crates of this repository.
+#[doc(hidden)]
+pub mod by_name;
 mod cache;
 mod contest;
 mod demand;

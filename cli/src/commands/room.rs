@@ -540,6 +540,10 @@ pub(crate) fn run(args: &RoomArgs) -> Result<CommandResult, Error> {
                 )?;
                 loaded.cache.set_time(Some(args.common.now()));
             }
+            if !args.is_about_all() && args.namespace.is_none() {
+                // A namespace may request the pool of a node that seems to have none.
+                namespaces::read(&mut loaded)?;
+            }
             loaded.prepare_advice()?;
             rooms = count(&loaded, args, has_namespaces)?;
         }

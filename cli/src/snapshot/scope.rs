@@ -14,6 +14,7 @@ use ipam_accounting::{Evidence as _, Time};
 use ipam_client::networks::default_network;
 use ipam_client::presence::{Presence, presence};
 use ipam_dump::DumpError;
+use ipam_inspect::named_pools::requested_pools;
 use ipam_inspect::scope_of;
 use ipam_inspect::tigera::pods_choosing_families;
 use ipam_objects::capabilities::Feature;
@@ -42,13 +43,14 @@ impl WaitingPod<'_> {
 impl Loaded {
     /// Returns which pods get their addresses from Calico's IPAM.
     pub(crate) fn scope(&self) -> IpamScope {
-        self.scope_with(self.hints())
+        self.scope_with_pools(&self.pools())
     }
 
     /// Returns the same for the cluster with other pools.
     pub(crate) fn scope_with_pools(&self, pools: &[Row<PoolKind>]) -> IpamScope {
         let calico = self.dump.capabilities();
         scope_of(&self.cache, self.dump.missing, &calico, self.hints(), pools)
+            .with_requested_pools(requested_pools(&self.dump.requests, &calico))
     }
 
     fn scope_with(&self, hints: &AssignerHints) -> IpamScope {

@@ -5,6 +5,7 @@ use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use ipam::audit::{AnyFinding, AnyFindingKind, IpamScope, ObjectName};
+use ipam::capacity::by_name::RequestedPools;
 use ipam::capacity::{Demand, NodeRoom, Survey, pod_request};
 use ipam::model::PoolKind;
 use ipam::pools::Family;
@@ -18,8 +19,9 @@ use ipam_client::object::{Content, Shape};
 use ipam_client::reader::ObjectReader;
 use ipam_client::store::KubeStore;
 use ipam_objects::capabilities::Capabilities;
+use ipam_objects::networks::{ATTACHMENT, CalicoConfig, networks_in_files};
 use ipam_objects::requests::{
-    PodRequest, PodRequests, Requester, add_requester, restrict_requests,
+    POOLS, PodRequest, PodRequests, Requester, add_requester, restrict_requests,
 };
 use ipam_objects::resources::place;
 use ipam_objects::update::ResourceKind;
@@ -147,6 +149,15 @@ impl NamedPools {
         })
     }
 
+    /// Returns the pools that the namespaces request. Pods and CNI configurations may request others.
+    pub fn requested(&self) -> RequestedPools {
+        let mut requested = RequestedPools::default();
+        for naming in &self.namings {
+            requested.add(&naming.pools);
+        }
+        requested
+    }
+
     /// Returns whether no namespace names a pool.
     pub fn is_empty(&self) -> bool {
         self.namings.is_empty()
@@ -192,6 +203,25 @@ impl NamedPools {
         add_other_users(&mut rooms, cache);
         rooms
     }
+}
+
+/// Returns the pools that namespaces, pods and CNI configurations request.
+pub fn requested_pools(requests: &PodRequests, calico: &Capabilities) -> RequestedPools {
+    let mut requested = NamedPools::of(requests).requested();
+    for (group, _) in requests.groups() {
+        for key in POOLS {
+            requested.add(&group.annotations.list(key));
+        }
+    }
+    let networks = networks_in_files(requests);
+    let default_network = networks.calico_config(calico);
+    for config in &networks.configs {
+        if config.kind == ATTACHMENT || default_network == CalicoConfig::InUse(config) {
+            requested.add(config.pools.as_deref().unwrap_or_default());
+        }
+    }
+    requested.is_complete = true;
+    requested
 }
 
 /// Says for each namespace without room whether others have filled its pools.

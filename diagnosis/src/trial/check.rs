@@ -5,13 +5,14 @@ use std::fmt;
 use std::net::IpAddr;
 
 use ipam::capacity::Survey;
+use ipam::capacity::by_name::serves_only_by_name;
 use ipam::pools::{Family, Use};
 use ipam_accounting::facts::NodeId;
 use ipam_accounting::set::overlap;
 use ipnet::IpNet;
 
 use super::users::User;
-use super::{Change, Setting, Trial, serves_only_by_name};
+use super::{Change, Setting, Trial};
 use crate::Affected;
 use crate::facts::cidrs_of;
 use crate::need::Need;

@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 
+use ipam::capacity::by_name::serves_only_by_name;
 use ipam::model::{Allocatable, Pool, PoolKind};
 use ipam::pools::{Family, Use};
 use ipam::store::Row;
@@ -9,7 +10,7 @@ use ipam_accounting::set::overlap;
 use ipnet::IpNet;
 use serde_json::{Map, Value, json};
 
-use super::{Trial, serves_only_by_name};
+use super::Trial;
 use crate::facts::cidrs_of;
 use crate::{Command, Facts, Step, changes, runbooks};
 

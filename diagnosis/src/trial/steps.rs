@@ -5,7 +5,8 @@
 //! instead. The step then also patches the pool, because the Tigera operator may need Calico's API
 //! server to apply the change.
 
-use ipam::model::{ConfigKind, Pool};
+use ipam::capacity::by_name::NO_NODE;
+use ipam::model::ConfigKind;
 use ipam_accounting::inventory::Trust;
 use ipam_objects::capabilities::CalicoRelease;
 use ipam_objects::wire::{PoolControllers, Wire as _};
@@ -20,14 +21,6 @@ use crate::{Affected, Command, Facts, Step, changes};
 /// Where the Tigera operator has its list of pools.
 pub(crate) const POOL_LIST: &str =
     "spec.calicoNetwork.ipPools of the Installation (or the Helm values that generate it)";
-
-/// Selector by which a pool is closed where it cannot be disabled.
-const NO_NODE: &str = "!all()";
-
-/// Returns whether only those pods get addresses of a pool that name it.
-pub(crate) fn serves_only_by_name(pool: &Pool) -> bool {
-    pool.manual || pool.node_selector.trim() == NO_NODE
-}
 
 /// Returns the text of a protective step, with the cost that the step is worth.
 pub(crate) fn despite(text: &str, cost: Option<&Harm>) -> String {

@@ -36,6 +36,7 @@ use super::assigner::{Assigner, Decision, Doubt, Inquiry};
 use super::join_first_names;
 use super::nodes::Installation;
 use super::unclear::MissingKinds;
+use crate::capacity::by_name::RequestedPools;
 use crate::model::PoolKind;
 use crate::pools::{Family, Use, deselects, enabled};
 use crate::store::Row;
@@ -81,6 +82,7 @@ pub struct IpamScope {
     pools: Option<Ranges>,
     /// Whether addresses of Calico's IPAM are in use, although there is neither a pool nor a block.
     pub(super) is_lost: bool,
+    pub(crate) requested_pools: RequestedPools,
 }
 
 /// Returns the addresses of a pod's primary interface.
@@ -199,6 +201,7 @@ impl IpamScope {
             records_addresses: nodes.any(|facts| facts.host.has_calico_node),
             pools: if is_lost { None } else { pools },
             is_lost,
+            requested_pools: RequestedPools::default(),
         };
         let inquiry = Inquiry {
             cluster,
@@ -249,6 +252,15 @@ impl IpamScope {
             self.unselected_nodes.extend(nodes.keys());
             self.foreign_nodes.extend(nodes.keys());
         }
+        self
+    }
+
+    /// Sets the pools that pods are known to request by name.
+    // Public only for the other crates of this repository.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_requested_pools(mut self, pools: RequestedPools) -> Self {
+        self.requested_pools = pools;
         self
     }
 

@@ -1,13 +1,19 @@
 //! Which addresses the pods of each node need. The CNI configuration decides that, and is a file on
 //! each node, so it is inferred from the pods.
+//!
+//! If the pods of a node use a pool that selects no node, either they have requested the pool by
+//! name, or its selector is wrong and new pods get no address. The selector counts as wrong unless
+//! the pool is `Manual`, has the selector `!all()`, or is known to be requested. A caller that cannot
+//! see all requests, such as the operator, also needs a stuck pod as evidence.
 
 use std::cell::OnceCell;
 use std::collections::BTreeSet;
 
 use ipam_accounting::Inventory;
-use ipam_accounting::facts::{NodeId, OwnerClass, PodFacts};
+use ipam_accounting::facts::{NodeId, OwnerClass, PodFacts, UnixSeconds};
 use ipnet::IpNet;
 
+use super::by_name::serves_only_by_name;
 use super::{NodeRoom, Survey, pod_request};
 use crate::Error;
 use crate::audit::IpamScope;
@@ -112,8 +118,18 @@ struct WaitingPod<'a> {
 #[derive(Debug)]
 struct EnabledPool {
     pool: Enabled,
-    /// Whether no node gets its addresses unless a pod names the pool.
-    is_on_request: OnceCell<bool>,
+    reach: OnceCell<Reach>,
+}
+
+/// Which pods get addresses from a pool.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Reach {
+    /// The pods on the nodes that the pool selects.
+    SelectedNodes,
+    /// Only the pods that request the pool by name.
+    OnRequest,
+    /// The pool selects no node, and no pod seems to request it.
+    Nobody,
 }
 
 /// The families and pools that the pods of each node use.
@@ -164,7 +180,7 @@ impl<'a> Demand<'a> {
             .chain(pools.v6)
             .map(|pool| EnabledPool {
                 pool,
-                is_on_request: OnceCell::new(),
+                reach: OnceCell::new(),
             })
             .collect();
         Self {
@@ -275,7 +291,7 @@ impl<'a> Demand<'a> {
         let name = namespace.name.as_deref();
         let labels = host.labels();
         let used = self.blocks_used(node, family, name);
-        let requested = self.requested_pools(&used, name, &labels);
+        let requested = self.requested_pools(&used, name, &labels, survey.now());
         if !requested.is_empty() {
             return Some(survey.node(&request.pools(family, &requested), family, labels));
         }
@@ -295,12 +311,14 @@ impl<'a> Demand<'a> {
             || self.pools.iter().any(is_for_node)
     }
 
-    /// Returns the pools that pods must have asked for, to have addresses in `blocks`.
+    /// Returns the pools that pods must have asked for, to have addresses in `blocks`. Returns none
+    /// if some of the pods depend on a pool that no longer serves anybody.
     fn requested_pools<'p>(
         &'p self,
         blocks: &[IpNet],
         namespace: Option<&str>,
         labels: &Labels,
+        now: Time,
     ) -> Vec<IpNet> {
         let is_used = |pool: &Enabled| blocks.iter().any(|block| pool.cidr.contains(block));
         // A pool that was added for the same namespaces serves them before it has a block.
@@ -313,17 +331,17 @@ impl<'a> Demand<'a> {
             .filter(|pool| is_used(pool));
         let used_kinds = BTreeSet::from_iter(used.map(kind));
         let mut requested = Vec::new();
-        for EnabledPool {
-            pool,
-            is_on_request,
-        } in &self.pools
-        {
+        for EnabledPool { pool, reach } in &self.pools {
             // Without a namespace, those that a pool selects count like those that name it.
             let serves_some_namespace = namespace.is_none()
                 && !pool.pool.namespace_selector.is_empty()
                 && !deselects(pool, labels);
             let is_requested = if is_used(pool) {
-                serves_some_namespace || *is_on_request.get_or_init(|| self.is_on_request(pool))
+                match reach.get_or_init(|| self.reach(pool, now)) {
+                    Reach::SelectedNodes => serves_some_namespace,
+                    Reach::OnRequest => true,
+                    Reach::Nobody => return Vec::new(),
+                }
             } else {
                 serves_some_namespace && !pool.pool.manual && used_kinds.contains(&kind(pool))
             };
@@ -350,13 +368,48 @@ impl<'a> Demand<'a> {
         blocks
     }
 
-    fn is_on_request(&self, pool: &Enabled) -> bool {
+    fn reach(&self, pool: &Enabled, now: Time) -> Reach {
+        let requested = &self.scope.requested_pools;
+        if serves_only_by_name(&pool.pool) {
+            Reach::OnRequest
+        } else if self.selects_a_node(pool) {
+            Reach::SelectedNodes
+        } else if requested.contains(pool) {
+            Reach::OnRequest
+        } else if requested.is_complete || self.has_stopped_serving(pool, now) {
+            Reach::Nobody
+        } else {
+            Reach::OnRequest
+        }
+    }
+
+    /// Returns whether a pod is stuck on a node that uses a pool, and the pool has assigned no address
+    /// since that pod was created.
+    fn has_stopped_serving(&self, pool: &Enabled, now: Time) -> bool {
+        let mut nodes = BTreeSet::new();
+        let mut last_assigned = None;
+        for (_, block) in self.cluster.blocks() {
+            if pool.cidr.contains(&block.cidr) {
+                for slot in &block.slots {
+                    nodes.extend(slot.node());
+                    last_assigned = last_assigned.max(slot.recorded().and_then(UnixSeconds::of));
+                }
+            }
+        }
+        nodes
+            .into_iter()
+            .filter_map(|node| self.pods_on(node))
+            .flat_map(|pods| &pods.waiting)
+            .any(|pod| !pod.facts.is_young(now) && pod.facts.created >= last_assigned)
+    }
+
+    fn selects_a_node(&self, pool: &Enabled) -> bool {
         let all_labels = self.node_labels.get_or_init(|| {
             let nodes = self.cluster.live_nodes();
             let nodes = nodes.filter_map(|node| self.cluster.node_facts(node));
             nodes.map(|facts| facts.host.labels()).collect()
         });
-        pool.pool.manual || all_labels.iter().all(|labels| deselects(pool, labels))
+        all_labels.iter().any(|labels| !deselects(pool, labels))
     }
 
     fn has_stuck_pod(&self, node: NodeId, namespace: Option<&str>, now: Time) -> bool {

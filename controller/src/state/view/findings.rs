@@ -30,6 +30,7 @@ impl View {
             &self.hints,
             &pools,
         )
+        .with_requested_pools(self.named_pools.requested())
     }
 
     /// Returns the findings of an audit.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use ipam::audit::AnyFinding;
+use ipam::capacity::by_name::serves_only_by_name;
 use ipam::pools::{Enabled, Family, enabled};
 use ipam_accounting::plural::quantity;
 use ipam_inspect::adoption::case_in_any_pool;
@@ -14,7 +15,7 @@ use super::{Plan, Stage, step};
 use crate::need::Need;
 use crate::placement::Host;
 use crate::room::{Growth, Key, Lack};
-use crate::trial::{NewPool, Trial, model_of, serves_only_by_name};
+use crate::trial::{NewPool, Trial, model_of};
 use crate::{Affected, Command, Remedies, Step, adopt_or_doctor, runbooks};
 
 /// Why the other pools cannot take all that has to move.

@@ -1,6 +1,7 @@
 //! Remedies for requests that are refused, whatever the pools have free.
 
 use ipam::Error;
+use ipam::capacity::by_name::serves_only_by_name;
 use ipam::pools::{PoolError, enabled};
 use ipam::selector::Labels;
 use ipam_accounting::plural::quantity;
@@ -12,7 +13,7 @@ use crate::need::Need;
 use crate::placement::Host;
 use crate::room::Lack;
 use crate::room::outcome::has_room;
-use crate::trial::{Change, NewPool, Setting, Trial, edit_pool, serves_only_by_name};
+use crate::trial::{Change, NewPool, Setting, Trial, edit_pool};
 use crate::{Affected, Command, Facts, Step, runbooks};
 
 /// Similarity, from 0 to 1, from which a name counts as a misspelling of another.
