@@ -1,9 +1,7 @@
 //! The message with which the kubelet reports a failed sandbox.
 //!
 //! It is the error of a network plugin, within those of the kubelet, the container runtime and, if
-//! it runs, Multus. Only errors of IPAM and a missing calico-node are recognised.
-//! Any other message is unknown, and so never
-//! shows that IPAM is not the cause.
+//! it runs, Multus. A message without any sign of a plugin is not about the network.
 
 /// What the error of a plugin begins with, the most telling first. The first two are written by
 /// Multus, which names the network that failed; the others by the CNI library and by cri-dockerd.
@@ -13,6 +11,9 @@ const BEGINNINGS: [&str; 4] = [
     "plugin type=",
     "networkPlugin cni failed ",
 ];
+
+/// How containerd and CRI-O introduce any error of a plugin.
+const OF_RUNTIMES: [&str; 2] = ["network for sandbox", "pod network sandbox"];
 
 /// With this, the shim of Multus appends its whole configuration.
 const CONFIGURATION: &str = "': StdinData: ";
@@ -52,6 +53,17 @@ pub(crate) fn of_plugin(message: &str) -> &str {
     let error = &message[start.unwrap_or_default()..];
     let end = error.find(CONFIGURATION);
     error[..end.unwrap_or(error.len())].trim()
+}
+
+/// Returns whether an error comes from a network plugin.
+pub(crate) fn refers_to_plugin(error: &str) -> bool {
+    let mut parts = BEGINNINGS.iter().chain(&OF_RUNTIMES);
+    parts.any(|part| error.contains(part))
+}
+
+/// Returns whether the runtime has timed out without a cause, as it does if a plugin hangs.
+pub(crate) fn is_bare_timeout(error: &str) -> bool {
+    error.contains("desc = context deadline exceeded")
 }
 
 /// Returns whether Calico's plugin misses the file that calico-node writes when it starts.

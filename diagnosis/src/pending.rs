@@ -12,6 +12,7 @@ use ipam_objects::requests::{InvalidAnnotation, PodRequest, RequestAnnotations};
 
 use crate::message::{
     is_ipam_error, lacks_calico_node, of_plugin, other_network, precedes_allocation,
+    refers_to_plugin,
 };
 use crate::{Facts, Requests};
 
@@ -57,7 +58,7 @@ impl Pod<'_> {
         self.event.map(|event| of_plugin(&event.message))
     }
 
-    /// Returns whether its sandbox fails, and nothing shows that the next attempt will succeed. A
+    /// Returns whether its network fails, and nothing shows that the next attempt will succeed. A
     /// trial shows that only for an error of IPAM, and only until the pod has had time to retry.
     /// A missing calico-node is expected while the pod or its node is new.
     pub(crate) fn is_failing(&self) -> bool {
@@ -65,7 +66,7 @@ impl Pod<'_> {
             None => false,
             Some(error) if lacks_calico_node(error) => !self.is_young && !self.is_node_joining,
             Some(error) if is_ipam_error(error) => !self.is_young,
-            Some(_) => true,
+            Some(error) => refers_to_plugin(error),
         }
     }
 
@@ -76,7 +77,7 @@ impl Pod<'_> {
     }
 
     /// Returns when Calico's plugin last gave the pod an address that it still has.
-    fn last_allocated(&self, cache: &Inventory) -> Option<UnixSeconds> {
+    pub(crate) fn last_allocated(&self, cache: &Inventory) -> Option<UnixSeconds> {
         let ips = self.facts.ips.iter();
         let recorded = ips.filter_map(|ip| self.allocation(cache, *ip)?.recorded());
         recorded.filter_map(UnixSeconds::of).max()
@@ -96,26 +97,19 @@ impl Pod<'_> {
         self.failure().is_some_and(is_refusal) && self.has_failed_since_allocation(cache)
     }
 
-    /// Returns whether a failure is over, or is that of another pod.
-    fn has_overcome(&self, event: &SandboxFailure, facts: &Facts<'_>) -> bool {
-        let has_later_address = precedes(event.last, self.last_allocated(facts.cache));
-        self.has_outlasted(event.last, facts)
-            || has_later_address && precedes_allocation(of_plugin(&event.message))
-    }
-
-    /// Returns whether an Event of this time is outdated, or is that of another pod: a StatefulSet
-    /// reuses names.
+    /// Returns whether a failure is over, or is that of another pod: a StatefulSet reuses names.
     ///
     /// A later allocation alone does not show that. If a step after Calico's fails, such as a second
     /// network, each attempt allocates anew, so the allocation is mostly newer than the Event.
-    pub(crate) fn has_outlasted(&self, event: Option<Time>, facts: &Facts<'_>) -> bool {
-        if precedes(event, self.facts.created) {
+    fn has_overcome(&self, event: &SandboxFailure, facts: &Facts<'_>) -> bool {
+        if precedes(event.last, self.facts.created) {
             return true;
         }
         let allocated = self.last_allocated(facts.cache);
         let times = UnixSeconds::of(facts.now).zip(allocated);
         let has_lasted = times.is_some_and(|(now, at)| now.since(at) >= ATTEMPT_SECONDS);
-        precedes(event, allocated) && (has_lasted || self.is_young)
+        let is_disproved = precedes_allocation(of_plugin(&event.message));
+        precedes(event.last, allocated) && (has_lasted || self.is_young || is_disproved)
     }
 }
 

@@ -6,11 +6,9 @@
 //! `attempts` makes the assignments, and `cause` has the causes other than a lack of room. `wording`
 //! and `steps` turn such a cause into sentences and steps, and `reason` words a lack of room.
 //!
-//! An unknown sandbox error is a problem even if the pod has received an address since the Event,
-//! because a later step such as a second network may fail on every attempt. Such an Event is ignored
-//! while the pod is less than a minute old, and once the address is five minutes old. A missing
-//! calico-node is ignored while the pod is less than a minute old or its node is less than ten
-//! minutes old.
+//! Unless the IPAM objects explain its wait, a pod is a problem only if its own Events show a failing
+//! network step: an error of a plugin (`Pod::is_failing`), or retries without progress (`stall`).
+//! The kubelet records each failure of a plugin, whereas a wait for a volume can be silent.
 
 mod attempts;
 mod cause;
@@ -289,7 +287,7 @@ impl Waiting {
         pod: &Pod<'_>,
         cause: Cause,
     ) -> WaitingPod {
-        let assessment = cause.assess(pod);
+        let assessment = cause.assess(facts, pod);
         let wording = cause.wording(facts, pod);
         let steps = cause.steps(facts, forecast, pod);
         let kind = cause.kind();
@@ -437,7 +435,7 @@ fn try_all(
             continue;
         }
         explained.push(match attempts.run(pod) {
-            Tried::Other(cause) => Explanation::Own(cause.or_stall(facts, requests, pod)),
+            Tried::Other(cause) => Explanation::Own(cause.or_stall(facts, pod)),
             Tried::Served(_) if without_tunnel.contains(facts.cache.node_text(pod.node)) => {
                 Explanation::Own(Cause::NodeNotSetUp {
                     lacks_tunnel: PerPod(true),
@@ -446,7 +444,7 @@ fn try_all(
             Tried::Served(needs) => {
                 served.push((at, needs));
                 let cause = Cause::despite_room(facts, requests, pod);
-                Explanation::Own(cause.or_stall(facts, requests, pod))
+                Explanation::Own(cause.or_stall(facts, pod))
             }
             Tried::Short {
                 needs,

@@ -18,26 +18,29 @@ use crate::sandboxes::{SandboxFailure, failure, time_of};
 /// A field selector has no "or", and a request for each reason would make the server read all
 /// Events each time.
 const SELECTOR: &str = "&fieldSelector=involvedObject.kind%3DPod,reason!%3DScheduled,\
-                        reason!%3DCreated,reason!%3DStarted,reason!%3DKilling,reason!%3DUnhealthy";
+                        reason!%3DCreated,reason!%3DStarted,reason!%3DKilling,reason!%3DUnhealthy,\
+                        reason!%3DPulling,reason!%3DPulled";
 
 /// The Events of the waiting pods, by namespace and name.
 #[derive(Clone, Debug, Default)]
 pub struct PodEvents(BTreeMap<(String, String), StartHistory>);
 
-/// The latest Event of each type about the start of one pod.
+/// The Events about the sandbox of one pod.
 #[derive(Clone, Debug, Default)]
 pub struct StartHistory {
     /// The last failure to create the sandbox.
     pub failure: Option<SandboxFailure>,
-    /// The last series of Events with the reason `SandboxChanged`.
-    pub sandbox_changed: Option<Series>,
-    /// The last series of Events about another step of the start, such as a volume or an image.
-    pub other_step: Option<Series>,
+    /// All Events, in no particular order.
+    pub series: Vec<Series>,
 }
 
 /// The occurrences that Kubernetes has merged into one Event.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Series {
+    /// What has occurred.
+    pub kind: StartEvent,
+    /// The message of the Event.
+    pub message: String,
     /// The number of occurrences.
     pub count: u64,
     /// The time of the first occurrence, if known.
@@ -93,24 +96,21 @@ impl PodEvents {
         }
         let count = event["series"]["count"].as_u64();
         let series = Series {
+            kind,
+            message: report.message.clone(),
             count: count.or(event["count"].as_u64()).unwrap_or(1),
             first: time_of(&event["firstTimestamp"]).or_else(|| time_of(&event["eventTime"])),
             last: report.last,
         };
         let key = (report.namespace.clone(), report.pod.clone());
         let history = self.0.entry(key).or_default();
-        match kind {
-            StartEvent::SandboxFailed => keep_latest(&mut history.failure, report, |f| f.last),
-            StartEvent::SandboxChanged => {
-                keep_latest(&mut history.sandbox_changed, series, |s| s.last);
-            }
-            StartEvent::OtherStep => keep_latest(&mut history.other_step, series, |s| s.last),
+        history.series.push(series);
+        let is_latest = history
+            .failure
+            .as_ref()
+            .is_none_or(|old| old.last < report.last);
+        if kind == StartEvent::SandboxFailed && is_latest {
+            history.failure = Some(report);
         }
-    }
-}
-
-fn keep_latest<T>(kept: &mut Option<T>, new: T, time: impl Fn(&T) -> Option<DateTime<Utc>>) {
-    if kept.as_ref().is_none_or(|old| time(old) < time(&new)) {
-        *kept = Some(new);
     }
 }

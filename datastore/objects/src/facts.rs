@@ -27,7 +27,6 @@ use crate::workloads::{TEMPLATE_HASH, Workload};
 
 pub(crate) use host::is_read_node_label;
 pub use network::PodNetwork;
-pub(crate) use network::sandbox_wait;
 pub use pruned::pruned;
 
 /// The fields of pods, nodes, VMs and VM instances that are used. All other fields are skipped

@@ -3,32 +3,18 @@
 use serde_json::{Map, Value};
 
 /// What an Event says about the start of a pod.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum StartEvent {
     /// The kubelet could not create the sandbox.
     SandboxFailed,
     /// The kubelet has found an unusable sandbox, and is going to replace it.
     SandboxChanged,
-    /// The pod is at a step that does not involve its network, such as a volume or an image.
-    OtherStep,
 }
 
 /// The reasons of such Events.
-const REASONS: [(&str, StartEvent); 12] = [
+const REASONS: [(&str, StartEvent); 2] = [
     ("FailedCreatePodSandBox", StartEvent::SandboxFailed),
     ("SandboxChanged", StartEvent::SandboxChanged),
-    // The steps before the sandbox: volumes, devices and cgroups.
-    ("FailedAttachVolume", StartEvent::OtherStep),
-    ("FailedMount", StartEvent::OtherStep),
-    ("FailedMapVolume", StartEvent::OtherStep),
-    ("FailedPrepareDynamicResources", StartEvent::OtherStep),
-    ("FailedCreatePodContainer", StartEvent::OtherStep),
-    // The steps after the sandbox: images and containers.
-    ("Pulling", StartEvent::OtherStep),
-    ("Pulled", StartEvent::OtherStep),
-    ("ErrImageNeverPull", StartEvent::OtherStep),
-    ("InspectFailed", StartEvent::OtherStep),
-    ("Failed", StartEvent::OtherStep),
 ];
 
 /// Returns what an Event with this reason says about the start of a pod, if anything.

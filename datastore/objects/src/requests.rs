@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use ipam_accounting::facts::{PodFacts, UnixSeconds};
+use ipam_accounting::facts::PodFacts;
 use serde_json::{Map, Value};
 
 use crate::capabilities::Capabilities;
@@ -151,7 +151,7 @@ pub struct PodGroup {
 #[derive(Clone, Debug, Default)]
 pub struct PodRequests {
     /// Waiting pods by `namespace/name`.
-    waiting: BTreeMap<String, WaitingPod>,
+    waiting: BTreeMap<String, RequestAnnotations>,
     namespaces: BTreeMap<String, RequestAnnotations>,
     /// Families of the pods that do not choose any, by namespace.
     families: BTreeMap<String, [bool; 2]>,
@@ -166,21 +166,6 @@ pub struct PodRequests {
     start_events: Vec<Value>,
 }
 
-#[derive(Clone, Debug)]
-struct WaitingPod {
-    annotations: RequestAnnotations,
-    wait: SandboxWait,
-}
-
-/// What the status of a waiting pod says about its sandbox.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SandboxWait {
-    /// When the pod was scheduled or lost its last sandbox, whichever is later.
-    pub since: Option<UnixSeconds>,
-    /// Whether the kubelet reports a running sandbox, although the status has no address yet.
-    pub is_sandbox_ready: bool,
-}
-
 /// A character that no valid name contains.
 const END: char = '\0';
 
@@ -193,8 +178,8 @@ pub enum Requester {
     Pod {
         /// What it shares with similar pods.
         group: PodGroup,
-        /// Its wait for an address, if it has none.
-        wait: Option<SandboxWait>,
+        /// Whether it waits for an address.
+        waits: bool,
         /// The families that the pod has got without naming its addresses.
         served: Option<[bool; 2]>,
     },
@@ -224,7 +209,7 @@ impl Requester {
                 annotations,
                 is_deleted: pod.is_deleted(),
             },
-            wait: waits.then(|| crate::facts::sandbox_wait(pod, facts)),
+            waits,
             served: (!waits && !chooses.contains(&true)).then_some(families),
         })
     }
@@ -283,7 +268,7 @@ impl PodRequests {
     pub fn of(&self, namespace: &str, pod: &str) -> Result<PodRequest, InvalidAnnotation> {
         let own = self.waiting.get(&format!("{namespace}/{pod}"));
         let none = RequestAnnotations::default();
-        let own = own.map_or(&none, |pod| &pod.annotations);
+        let own = own.unwrap_or(&none);
         own.request(self.namespaces.get(namespace))
     }
 }
@@ -296,7 +281,6 @@ pub fn restrict_requests(requests: &mut PodRequests, calico: &Capabilities) {
     for annotations in requests
         .waiting
         .values_mut()
-        .map(|pod| &mut pod.annotations)
         .chain(requests.namespaces.values_mut())
     {
         annotations.set(FAMILIES, None);
@@ -313,12 +297,6 @@ pub fn restrict_requests(requests: &mut PodRequests, calico: &Capabilities) {
 /// Records that the annotations of a namespace are unknown.
 pub fn add_undecodable_namespace(requests: &mut PodRequests) {
     requests.has_undecodable_namespace = true;
-}
-
-/// Returns what the status of a pod says about its sandbox, or `None` if the pod is not waiting.
-pub fn sandbox_wait(requests: &PodRequests, namespace: &str, pod: &str) -> Option<SandboxWait> {
-    let pod = requests.waiting.get(&format!("{namespace}/{pod}"))?;
-    Some(pod.wait)
 }
 
 /// Records an Event about the start of a pod.
@@ -347,13 +325,14 @@ pub fn add_requester(requests: &mut PodRequests, namespace: &str, name: &str, ob
         Requester::Namespace(own) => drop(requests.namespaces.insert(name.into(), own)),
         Requester::Pod {
             group,
-            wait,
+            waits,
             served,
         } => {
-            if let Some(wait) = wait {
+            if waits {
                 let annotations = group.annotations.clone();
-                let pod = WaitingPod { annotations, wait };
-                requests.waiting.insert(format!("{namespace}/{name}"), pod);
+                requests
+                    .waiting
+                    .insert(format!("{namespace}/{name}"), annotations);
             }
             if let Some(served) = served {
                 let known = if group.annotations.0.contains_key(FAMILIES) {

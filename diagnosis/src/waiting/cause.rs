@@ -12,11 +12,12 @@ use ipam::pools::{Family, enabled, pool_for};
 use ipam_accounting::facts::NodeId;
 use ipam_objects::group::ApiGroup;
 use ipam_objects::networks::networks_in_files;
+use ipam_objects::pod_events::StartEvent;
 use ipam_objects::requests::{ADDRESSES, InvalidAnnotation, NO_IPAM, PodRequest};
 
 use super::Pod;
-use super::stall::Stall;
-use crate::message::{LOCKED, is_ipam_error, lacks_calico_node, other_network};
+use super::stall::stalls;
+use crate::message::{LOCKED, is_ipam_error, lacks_calico_node, other_network, refers_to_plugin};
 use crate::naming::Unusable;
 use crate::{Facts, Leak, ProblemKind, Requests};
 
@@ -77,14 +78,15 @@ pub(super) enum Cause {
     },
     /// IPAM has free addresses now, but the last attempt failed in IPAM.
     EarlierIpamError,
-    /// IPAM has free addresses, and the sandbox fails with an error that is not recognised.
+    /// IPAM has free addresses, and a plugin fails with an error that is not recognised.
     UnknownError,
+    /// IPAM has free addresses, and the error of the sandbox does not refer to the network.
+    UnrelatedError,
     /// IPAM has free addresses, and no Event reports a failed sandbox.
     NoFailureReported,
-    /// The pod gets no sandbox, although no Event reports an error. `refusal` is what a new sandbox
-    /// would meet.
+    /// This Event keeps repeating. `refusal` is what a new sandbox would meet.
     Stalled {
-        stall: Stall,
+        event: StartEvent,
         refusal: Option<PerPod<NoAddress>>,
     },
     /// IPAM has free addresses, and no Events were read.
@@ -258,11 +260,11 @@ impl Cause {
     }
 
     /// Replaces a harmless cause if there is evidence that the pod gets no sandbox.
-    pub(super) fn or_stall(self, facts: &Facts<'_>, requests: Requests<'_>, pod: &Pod<'_>) -> Self {
-        if self.assess(pod).needs_person || pod.failure().is_some() {
+    pub(super) fn or_stall(self, facts: &Facts<'_>, pod: &Pod<'_>) -> Self {
+        if self.assess(facts, pod).needs_person {
             return self;
         }
-        let Some(stall) = Stall::find(facts, requests, pod) else {
+        let Some(event) = stalls(facts, pod).iter().map(|series| series.kind).max() else {
             return self;
         };
         let refusal = if let Self::HoldsAddress { refusal, .. } = self {
@@ -270,7 +272,7 @@ impl Cause {
         } else {
             None
         };
-        Self::Stalled { stall, refusal }
+        Self::Stalled { event, refusal }
     }
 
     /// Returns what the error of a plugin says about a pod for which IPAM has addresses.
@@ -294,8 +296,10 @@ impl Cause {
             }
         } else if is_of_ipam {
             Self::EarlierIpamError
-        } else {
+        } else if refers_to_plugin(error) {
             Self::UnknownError
+        } else {
+            Self::UnrelatedError
         }
     }
 
@@ -317,17 +321,14 @@ impl Cause {
             Self::ReadsLockedGroup => ProblemKind::ReadsLockedGroup,
             Self::OtherNetwork { .. } => ProblemKind::OtherNetwork,
             Self::EarlierIpamError => ProblemKind::IpamErrorDespiteRoom,
-            Self::Stalled { stall, .. } => match stall {
-                Stall::SandboxKeepsChanging => ProblemKind::SandboxFails,
-                Stall::Unexplained => ProblemKind::WaitsUnexplained,
-            },
-            Self::NoFailureReported => ProblemKind::WaitsElsewhere,
+            Self::Stalled { .. } => ProblemKind::SandboxFails,
+            Self::NoFailureReported | Self::UnrelatedError => ProblemKind::WaitsElsewhere,
             Self::EventsUnread | Self::Uncertain(_) => ProblemKind::WaitsUnexplained,
         }
     }
 
     /// Returns what this cause means for a pod.
-    pub(super) fn assess(&self, pod: &Pod<'_>) -> Assessment {
+    pub(super) fn assess(&self, facts: &Facts<'_>, pod: &Pod<'_>) -> Assessment {
         let refused = Assessment {
             is_shortage: true,
             has_room: false,
@@ -337,12 +338,13 @@ impl Cause {
             is_shortage: false,
             ..refused
         };
-        // A cause outside of IPAM is harmless only if the sandbox does not fail.
+        // A cause outside of IPAM is harmless only if the network does not fail.
         let elsewhere = Assessment {
             needs_person: pod.is_failing(),
             ..unexplained
         };
         match self {
+            Self::Uncertain(_) if facts.requests.is_some_and(|r| r.events.is_some()) => elsewhere,
             Self::InvalidAnnotation { .. }
             | Self::RejectedAnnotation { .. }
             | Self::NodeMissing(_)
@@ -384,6 +386,7 @@ impl Cause {
             | Self::ReadsLockedGroup
             | Self::OtherNetwork { .. }
             | Self::EarlierIpamError
+            | Self::UnrelatedError
             | Self::UnknownError => elsewhere,
         }
     }

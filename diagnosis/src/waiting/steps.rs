@@ -115,6 +115,7 @@ impl Cause {
             | Self::HasAddressOfMachine
             | Self::OtherNetwork { pools: None, .. }
             | Self::UnknownError
+            | Self::UnrelatedError
             | Self::Uncertain(_) => vec![read_events(pod)],
         }
     }

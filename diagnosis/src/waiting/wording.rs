@@ -3,12 +3,12 @@
 use std::fmt;
 use std::net::IpAddr;
 
+use ipam_objects::pod_events::StartEvent;
 use ipam_objects::requests::NO_IPAM;
 
 use super::Pod;
 use super::cause::{Cause, FixedObstacle, NoAddress, PerPod, Source, Uncertainty};
 use super::fixed::block_with_owner;
-use super::stall::{MAX_WAIT, Stall};
 use crate::Facts;
 
 const FREE: &str = "IPAM has free addresses for the pod";
@@ -136,12 +136,15 @@ impl Cause {
                  may still be the cause",
             )
             .with_unseen_configuration(),
+            Self::UnrelatedError => Wording::alike(
+                "IPAM has free addresses, and the sandbox error does not refer to the network",
+            ),
             Self::NoFailureReported => Wording::new(
                 "IPAM has free addresses, and no Event reports a failed sandbox",
                 format!("{FREE}, and no Event reports a failed sandbox"),
             )
             .with_unseen_configuration(),
-            Self::Stalled { stall, refusal } => stalled(*stall).with_refusal(
+            Self::Stalled { event, refusal } => stalled(*event).with_refusal(
                 "A new sandbox would not get an address either",
                 refusal.as_ref(),
             ),
@@ -155,13 +158,10 @@ impl Cause {
     }
 }
 
-fn stalled(stall: Stall) -> Wording {
-    let symptom = match stall {
-        Stall::SandboxKeepsChanging => "the Event SandboxChanged keeps repeating".into(),
-        Stall::Unexplained => format!(
-            "there has been no sandbox for at least {} minutes, and no Event shows why",
-            MAX_WAIT.num_minutes()
-        ),
+fn stalled(event: StartEvent) -> Wording {
+    let symptom = match event {
+        StartEvent::SandboxChanged => "the Event SandboxChanged keeps repeating",
+        StartEvent::SandboxFailed => "sandbox creation keeps timing out",
     };
     Wording::alike(format!("{symptom}. The cause is unknown or outside IPAM"))
 }

@@ -3,17 +3,14 @@
 use std::net::IpAddr;
 
 use chrono::{DateTime, Utc};
-use ipam_accounting::facts::{PodFacts, UnixSeconds};
+use ipam_accounting::facts::PodFacts;
 
 use super::{CONTAINER_ID, CoreObject, POD_IP, POD_IPS, Status, address, lacks_network, non_empty};
-use crate::requests::{ADDRESSES, SandboxWait};
+use crate::requests::ADDRESSES;
 use crate::workloads::Workload;
 
 /// Type of the condition by which the kubelet says whether the sandbox of a pod runs.
 pub(super) const SANDBOX_READY: &str = "PodReadyToStartContainers";
-
-/// Type of the condition by which the scheduler says that a pod has a node.
-pub(super) const SCHEDULED: &str = "PodScheduled";
 
 /// What an adoption needs to know of a pod.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -142,26 +139,6 @@ fn last_end(pod: &CoreObject) -> Option<DateTime<Utc>> {
     });
     let times = ends.filter_map(|end| non_empty(&end.finished_at)?.parse().ok());
     times.max()
-}
-
-/// Returns what the status of a pod without an address says about its sandbox.
-pub(crate) fn sandbox_wait(pod: &CoreObject, facts: &PodFacts<String>) -> SandboxWait {
-    let condition = |kind: &str| {
-        let conditions = pod.status.as_ref()?.conditions.as_ref()?;
-        conditions.iter().find(|condition| condition.kind == kind)
-    };
-    let sandbox = condition(SANDBOX_READY);
-    let times = [
-        facts.created,
-        condition(SCHEDULED).and_then(|scheduled| scheduled.since),
-        sandbox.and_then(|sandbox| sandbox.since),
-        last_end(pod).and_then(UnixSeconds::of),
-    ];
-    let is_reported_ready = sandbox.is_some_and(|c| c.status == "True" || c.status == true);
-    SandboxWait {
-        since: times.into_iter().flatten().max(),
-        is_sandbox_ready: is_reported_ready && !lacks_network(pod),
-    }
 }
 
 fn has_no_ready_sandbox(status: &Status) -> bool {

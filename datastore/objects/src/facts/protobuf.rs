@@ -239,9 +239,6 @@ struct Condition {
     #[prost(bytes = "vec", tag = "2")]
     #[serde(serialize_with = "text")]
     status: Vec<u8>,
-    #[prost(message, required, tag = "4")]
-    #[serde(skip_serializing_if = "Time::is_unset", rename = "lastTransitionTime")]
-    since: Time,
 }
 
 #[derive(Message)]

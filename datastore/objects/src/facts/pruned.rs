@@ -3,7 +3,7 @@
 use serde_json::{Map, Value, json};
 
 use super::host::{INTERNAL, OWN_ADDRESSES, READY, SHUT_DOWN, WIREGUARD};
-use super::network::{SANDBOX_READY, SCHEDULED};
+use super::network::SANDBOX_READY;
 use super::{
     AWS_IPS, CONTAINER_ID, FLOATING, MIGRATION, MIRROR, NETWORK_STATUS, NETWORKS, NETWORKS_STATUS,
     NODE_LABELS, POD_IP, POD_IPS, SOURCES, TUNNELS,
@@ -128,20 +128,13 @@ fn add_pod_fields(object: &Value, out: &mut Map<String, Value>) {
             );
         }
     }
-    // A pod with an address has a node, and nearly always a ready sandbox.
-    let has_address = status.contains_key("podIP");
-    let is_read = |condition: &&Value| {
-        if condition["type"] == SANDBOX_READY {
-            !has_address || condition["status"] != "True"
-        } else {
-            !has_address && condition["type"] == SCHEDULED
-        }
-    };
+    let is_read =
+        |condition: &&Value| condition["type"] == SANDBOX_READY && condition["status"] != "True";
     let conditions = object["status"]["conditions"].as_array().into_iter();
     let conditions: Vec<Value> = conditions
         .flatten()
         .filter(is_read)
-        .map(|c| selected_fields(c, &["type", "status", "lastTransitionTime"]).into())
+        .map(|c| selected_fields(c, &["type", "status"]).into())
         .collect();
     if !conditions.is_empty() {
         status.insert("conditions".into(), conditions.into());
@@ -196,19 +189,6 @@ mod tests {
 
     use super::*;
     use crate::facts::{CoreObject, PodNetwork};
-
-    #[test]
-    fn a_waiting_pod_keeps_the_start_of_its_wait() {
-        let time = "2026-11-02T00:00:00Z";
-        for kind in [SCHEDULED, SANDBOX_READY] {
-            let condition = json!({"type": kind, "status": "True", "lastTransitionTime": time});
-            let whole = json!({"kind": "Pod", "status": {"conditions": [condition]}});
-            let pod = CoreObject::deserialize(&pruned(&whole)).expect("decodes");
-            let wait = crate::facts::sandbox_wait(&pod, &pod.pod());
-            assert_eq!(wait.since.and_then(|at| at.time()), time.parse().ok());
-            assert_eq!(wait.is_sandbox_ready, kind == SANDBOX_READY);
-        }
-    }
 
     #[test]
     fn pruned_objects_give_the_same_facts_without_private_data() {

@@ -2,8 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use chrono::DateTime;
-use ipam_accounting::facts::UnixSeconds;
 use serde::de::IgnoredAny;
 use serde_json::Value;
 
@@ -139,12 +137,9 @@ impl From<Taint> for facts::Taint {
 
 impl From<Condition> for facts::Condition {
     fn from(condition: Condition) -> Self {
-        let seconds = condition.since.seconds;
-        let since = seconds.and_then(|seconds| DateTime::from_timestamp(seconds, 0));
         Self {
             kind: lossy(condition.kind).into(),
             status: lossy(condition.status).into(),
-            since: since.and_then(UnixSeconds::of),
         }
     }
 }
