@@ -12,7 +12,7 @@ use ipam_diagnosis::{
 use ipam_inspect::adoption::Reviewed;
 use ipam_inspect::pod_events::PodEvents;
 use ipam_objects::ApiGroup;
-use ipam_objects::requests::add_networks;
+use ipam_objects::requests::{add_networks, teardowns};
 use ipam_objects::wire::ClusterDetails;
 
 use crate::args::{ClusterArgs, InputArgs};
@@ -130,9 +130,19 @@ impl Loaded {
     /// Returns the Events of the waiting pods; `None` if files have no Events. Those of a cluster
     /// are listed only if a pod waits.
     pub(crate) fn pod_events(&self) -> Result<Option<PodEvents>, StoreError> {
+        self.read_events(self.has_waiting_pods())
+    }
+
+    /// Does the same, but also lists the Events of a cluster if a sandbox has to be removed.
+    pub(crate) fn pod_events_with_teardowns(&self) -> Result<Option<PodEvents>, StoreError> {
+        let has_teardown = teardowns(&self.dump.requests).next().is_some();
+        self.read_events(has_teardown || self.has_waiting_pods())
+    }
+
+    fn read_events(&self, are_needed: bool) -> Result<Option<PodEvents>, StoreError> {
         match &self.cluster {
             None => Ok(PodEvents::in_files(&self.dump)),
-            Some(_) if !self.has_waiting_pods() => Ok(None),
+            Some(_) if !are_needed => Ok(None),
             Some(cluster) => {
                 let events = PodEvents::read(&cluster.store, &self.dump.requests);
                 cluster.wait(events).map(Some)

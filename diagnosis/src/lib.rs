@@ -16,6 +16,7 @@
 //! | `unlocking` | the steps that lift the datastore lock |
 //! | `room`, `balancers` | who lacks room, and which remedy helps |
 //! | `waiting`, `room_advice` | [`Waiting`]: why pods have no address; [`RoomAdvice`] for other commands |
+//! | `teardown` | the pods whose sandboxes cannot be removed |
 //! | `restarts` | the steps that give running pods and tunnels new addresses |
 //! | `assigner`, `unprotected`, `findings` | [`Remedies`]: the causes of findings, and their steps |
 //! | `symptoms`, `figures` | which problems have the same cause, and the lines of a diagnosis |
@@ -48,6 +49,7 @@ mod room_advice;
 mod runbooks;
 mod step;
 mod symptoms;
+mod teardown;
 mod trial;
 mod unlocking;
 mod unprotected;
@@ -105,6 +107,7 @@ pub fn diagnose_with(facts: &Facts<'_>, forecast: &Forecast<'_>) -> Diagnosis {
         gaps.extend(areas.map(|area| Gap::new(area, "the IP capacity of the nodes is unknown")));
         problems.extend(unlocking::problem(facts));
     }
+    problems.extend(teardown::problem(facts));
     let balancers = Balancers::survey(facts);
     gaps.extend(balancers.gap());
     problems.extend(balancers.problems());

@@ -13,7 +13,11 @@ const BEGINNINGS: [&str; 4] = [
 ];
 
 /// How containerd and CRI-O introduce any error of a plugin.
-const OF_RUNTIMES: [&str; 2] = ["network for sandbox", "pod network sandbox"];
+const OF_RUNTIMES: [&str; 3] = [
+    "network for sandbox",
+    "network for pod sandbox",
+    "pod network sandbox",
+];
 
 /// With this, the shim of Multus appends its whole configuration.
 const CONFIGURATION: &str = "': StdinData: ";

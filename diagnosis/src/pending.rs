@@ -20,7 +20,7 @@ use crate::{Facts, Requests};
 /// after four minutes.
 const ATTEMPT_SECONDS: u32 = 300;
 
-/// A pod for which the kubelet tries to set up a sandbox.
+/// A pod for which the kubelet tries to set up or remove a sandbox.
 pub(crate) struct Pod<'a> {
     pub id: PodId,
     pub namespace: &'a str,
@@ -121,22 +121,31 @@ fn precedes(event: Option<Time>, time: Option<UnixSeconds>) -> bool {
 
 /// Returns the pods that need a sandbox, so far without their age and their events.
 pub(crate) fn pods_of<'a>(cache: &'a Inventory, dump: &'a Dump) -> impl Iterator<Item = Pod<'a>> {
-    dump.requests.waiting().filter_map(|(namespace, name)| {
-        let id = cache.pod_id(namespace, name)?;
-        let Lookup::Seen(facts) = cache.pod(id) else {
-            return None;
-        };
-        Some(Pod {
-            id,
-            namespace,
-            name,
-            node: facts.node?,
-            facts,
-            request: dump.requests.of(namespace, name),
-            is_young: false,
-            is_node_joining: false,
-            event: None,
-        })
+    dump.requests
+        .waiting()
+        .filter_map(|name| find_pod(cache, dump, name))
+}
+
+/// Returns a pod that has a node, so far without its age and its events.
+pub(crate) fn find_pod<'a>(
+    cache: &'a Inventory,
+    dump: &Dump,
+    (namespace, name): (&'a str, &'a str),
+) -> Option<Pod<'a>> {
+    let id = cache.pod_id(namespace, name)?;
+    let Lookup::Seen(facts) = cache.pod(id) else {
+        return None;
+    };
+    Some(Pod {
+        id,
+        namespace,
+        name,
+        node: facts.node?,
+        facts,
+        request: dump.requests.of(namespace, name),
+        is_young: false,
+        is_node_joining: false,
+        event: None,
     })
 }
 

@@ -14,7 +14,7 @@ mod attempts;
 mod cause;
 mod fixed;
 mod reason;
-mod stall;
+pub(crate) mod stall;
 mod steps;
 mod wording;
 

@@ -108,8 +108,8 @@ fn examine(args: &DoctorArgs, source: &InputArgs) -> Result<(String, Diagnosis),
     let now = args.now.unwrap_or_else(|| loaded.clock().now());
     let findings = loaded.audit_and_confirm(now, false)?;
     loaded.prepare_advice()?;
-    // Events only explain what is found without them, and many users may not list them.
-    let events = loaded.pod_events().unwrap_or_default();
+    // Many users may not list Events.
+    let events = loaded.pod_events_with_teardowns().unwrap_or_default();
     let _progress = Progress::new("simulating fixes");
     let known = Known::of(&loaded, now).with_requests(events)?;
     let mut facts = known.facts();

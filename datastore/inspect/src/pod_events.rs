@@ -1,4 +1,4 @@
-//! What the Events of Kubernetes say about the pods that wait for a sandbox.
+//! What the Events of Kubernetes say about the pods that wait for a sandbox or for its removal.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,8 +8,8 @@ use ipam::store::Freshness;
 use ipam_client::reader::ObjectReader;
 use ipam_client::store::KubeStore;
 use ipam_dump::Dump;
-use ipam_objects::pod_events::{StartEvent, start_event};
-use ipam_objects::requests::{PodRequests, start_events};
+use ipam_objects::pod_events::{SandboxEvent, start_event};
+use ipam_objects::requests::{PodRequests, start_events, teardowns};
 use serde_json::Value;
 
 use crate::sandboxes::{SandboxFailure, failure, time_of};
@@ -38,7 +38,7 @@ pub struct StartHistory {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Series {
     /// What has occurred.
-    pub kind: StartEvent,
+    pub kind: SandboxEvent,
     /// The message of the Event.
     pub message: String,
     /// The number of occurrences.
@@ -55,7 +55,7 @@ impl PodEvents {
     /// # Errors
     /// The Events cannot be listed.
     pub async fn read(store: &KubeStore, requests: &PodRequests) -> Result<Self, StoreError> {
-        let waiting = requests.waiting().collect();
+        let waiting = waiting_pods(requests);
         let mut events = Self::default();
         let mut add = |event: Value| events.add(&event, &waiting);
         let path = "/api/v1/events";
@@ -71,7 +71,7 @@ impl PodEvents {
         if stored.is_empty() && !dump.counts.contains_key("Event") {
             return None;
         }
-        let waiting = dump.requests.waiting().collect();
+        let waiting = waiting_pods(&dump.requests);
         let mut events = Self::default();
         for event in stored {
             events.add(event, &waiting);
@@ -109,8 +109,14 @@ impl PodEvents {
             .failure
             .as_ref()
             .is_none_or(|old| old.last < report.last);
-        if kind == StartEvent::SandboxFailed && is_latest {
+        if kind == SandboxEvent::SandboxFailed && is_latest {
             history.failure = Some(report);
         }
     }
+}
+
+/// Returns the namespaces and names of the pods that wait for a sandbox or for its removal.
+fn waiting_pods(requests: &PodRequests) -> BTreeSet<(&str, &str)> {
+    let stopping = teardowns(requests).map(|(pod, _)| pod);
+    requests.waiting().chain(stopping).collect()
 }

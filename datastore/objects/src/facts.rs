@@ -26,7 +26,7 @@ use crate::requests::{FLOATING, NO_IPAM};
 use crate::workloads::{TEMPLATE_HASH, Workload};
 
 pub(crate) use host::is_read_node_label;
-pub use network::PodNetwork;
+pub use network::{PodNetwork, Teardown};
 pub use pruned::pruned;
 
 /// The fields of pods, nodes, VMs and VM instances that are used. All other fields are skipped

@@ -1,24 +1,27 @@
-//! The Events of Kubernetes that show why a pod has not started.
+//! The Events of Kubernetes that show why a pod has not started or stopped.
 
 use serde_json::{Map, Value};
 
-/// What an Event says about the start of a pod.
+/// What an Event says about the sandbox of a pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum StartEvent {
+pub enum SandboxEvent {
     /// The kubelet could not create the sandbox.
     SandboxFailed,
     /// The kubelet has found an unusable sandbox, and is going to replace it.
     SandboxChanged,
+    /// The kubelet could not stop the containers or remove the sandbox.
+    KillFailed,
 }
 
 /// The reasons of such Events.
-const REASONS: [(&str, StartEvent); 2] = [
-    ("FailedCreatePodSandBox", StartEvent::SandboxFailed),
-    ("SandboxChanged", StartEvent::SandboxChanged),
+const REASONS: [(&str, SandboxEvent); 3] = [
+    ("FailedCreatePodSandBox", SandboxEvent::SandboxFailed),
+    ("SandboxChanged", SandboxEvent::SandboxChanged),
+    ("FailedKillPod", SandboxEvent::KillFailed),
 ];
 
-/// Returns what an Event with this reason says about the start of a pod, if anything.
-pub fn start_event(reason: &str) -> Option<StartEvent> {
+/// Returns what an Event with this reason says about the sandbox of a pod, if anything.
+pub fn start_event(reason: &str) -> Option<SandboxEvent> {
     let (_, event) = REASONS.iter().find(|(known, _)| *known == reason)?;
     Some(*event)
 }

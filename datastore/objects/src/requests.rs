@@ -9,7 +9,7 @@ use ipam_accounting::facts::PodFacts;
 use serde_json::{Map, Value};
 
 use crate::capabilities::Capabilities;
-use crate::facts::{CoreObject, NETWORKS};
+use crate::facts::{CoreObject, NETWORKS, Teardown};
 use crate::networks::{Networks, only_addresses};
 use crate::workloads::{Template, Workload};
 
@@ -152,6 +152,8 @@ pub struct PodGroup {
 pub struct PodRequests {
     /// Waiting pods by `namespace/name`.
     waiting: BTreeMap<String, RequestAnnotations>,
+    /// Pods whose sandboxes have to be removed, by `namespace/name`.
+    teardowns: BTreeMap<String, Teardown>,
     namespaces: BTreeMap<String, RequestAnnotations>,
     /// Families of the pods that do not choose any, by namespace.
     families: BTreeMap<String, [bool; 2]>,
@@ -162,7 +164,7 @@ pub struct PodRequests {
     templates: BTreeSet<Template>,
     pub(crate) networks: Networks,
     has_undecodable_namespace: bool,
-    /// The Events of files that are about the start of a pod.
+    /// The Events of files that are about the sandbox of a pod.
     start_events: Vec<Value>,
 }
 
@@ -180,6 +182,8 @@ pub enum Requester {
         group: PodGroup,
         /// Whether it waits for an address.
         waits: bool,
+        /// Why its sandbox has to be removed, if it has to.
+        teardown: Option<Teardown>,
         /// The families that the pod has got without naming its addresses.
         served: Option<[bool; 2]>,
     },
@@ -210,6 +214,7 @@ impl Requester {
                 is_deleted: pod.is_deleted(),
             },
             waits,
+            teardown: Teardown::new(pod, facts),
             served: (!waits && !chooses.contains(&true)).then_some(families),
         })
     }
@@ -299,7 +304,15 @@ pub fn add_undecodable_namespace(requests: &mut PodRequests) {
     requests.has_undecodable_namespace = true;
 }
 
-/// Records an Event about the start of a pod.
+/// Returns the namespaces and names of the pods whose sandboxes the kubelet has to remove.
+pub fn teardowns(requests: &PodRequests) -> impl Iterator<Item = ((&str, &str), Teardown)> {
+    requests
+        .teardowns
+        .iter()
+        .filter_map(|(key, teardown)| Some((key.split_once('/')?, *teardown)))
+}
+
+/// Records an Event about the sandbox of a pod.
 pub fn add_start_event(requests: &mut PodRequests, event: Map<String, Value>) {
     requests.start_events.push(event.into());
 }
@@ -326,6 +339,7 @@ pub fn add_requester(requests: &mut PodRequests, namespace: &str, name: &str, ob
         Requester::Pod {
             group,
             waits,
+            teardown,
             served,
         } => {
             if waits {
@@ -333,6 +347,11 @@ pub fn add_requester(requests: &mut PodRequests, namespace: &str, name: &str, ob
                 requests
                     .waiting
                     .insert(format!("{namespace}/{name}"), annotations);
+            }
+            if let Some(teardown) = teardown {
+                requests
+                    .teardowns
+                    .insert(format!("{namespace}/{name}"), teardown);
             }
             if let Some(served) = served {
                 let known = if group.annotations.0.contains_key(FAMILIES) {

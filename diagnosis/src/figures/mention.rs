@@ -61,6 +61,7 @@ impl ProblemKind {
             | Self::OldSandbox
             | Self::VmWithoutPool
             | Self::SandboxFails
+            | Self::SandboxNotRemoved
             | Self::SandboxesLeft
             | Self::IpamErrorDespiteRoom
             | Self::ReadsLockedGroup

@@ -113,6 +113,8 @@ problem_kinds! {
     VmWithoutPool = "vm-without-pool",
     /// The sandbox of a pod fails.
     SandboxFails = "sandbox-fails",
+    /// A pod's sandbox cannot be removed.
+    SandboxNotRemoved = "sandbox-not-removed",
     /// Each failed sandbox of a pod keeps an address.
     SandboxesLeft = "sandboxes-left",
     /// The last attempt failed in IPAM, which has free addresses now.
@@ -241,6 +243,7 @@ impl ProblemKind {
             | Self::OldSandbox
             | Self::VmWithoutPool
             | Self::SandboxFails
+            | Self::SandboxNotRemoved
             | Self::SandboxesLeft
             | Self::IpamErrorDespiteRoom
             | Self::ReadsLockedGroup

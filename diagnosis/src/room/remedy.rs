@@ -24,7 +24,7 @@ use super::outcome::{Outcome, has_room_in_other_family};
 use super::shortage::Usage;
 use super::{Key, Lack, Shortage};
 use crate::trial::{Change, Setting, Trial};
-use crate::{Facts, Forecast, Step};
+use crate::{Facts, Forecast, Step, teardown};
 
 pub(crate) use self::fixed::require_strict_affinity;
 pub(crate) use self::growth::Growth;
@@ -159,6 +159,8 @@ impl<'a> Planner<'a> {
         if self.blames_reservation() || self.blames_held_leaks(sides, pools) {
             return;
         }
+        let terminating = teardown::before_adding_capacity(self.facts, pools);
+        self.plan.steps.extend(terminating);
         self.name_spare_blocks(sides);
         for side in sides {
             if is_untouched || !self.judge(&self.draft, &[*side]).is_enough {

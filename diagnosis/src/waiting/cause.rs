@@ -12,7 +12,7 @@ use ipam::pools::{Family, enabled, pool_for};
 use ipam_accounting::facts::NodeId;
 use ipam_objects::group::ApiGroup;
 use ipam_objects::networks::networks_in_files;
-use ipam_objects::pod_events::StartEvent;
+use ipam_objects::pod_events::SandboxEvent;
 use ipam_objects::requests::{ADDRESSES, InvalidAnnotation, NO_IPAM, PodRequest};
 
 use super::Pod;
@@ -86,7 +86,7 @@ pub(super) enum Cause {
     NoFailureReported,
     /// This Event keeps repeating. `refusal` is what a new sandbox would meet.
     Stalled {
-        event: StartEvent,
+        event: SandboxEvent,
         refusal: Option<PerPod<NoAddress>>,
     },
     /// IPAM has free addresses, and no Events were read.
@@ -261,7 +261,10 @@ impl Cause {
 
     /// Replaces a harmless cause if there is evidence that the pod gets no sandbox.
     pub(super) fn or_stall(self, facts: &Facts<'_>, pod: &Pod<'_>) -> Self {
-        if self.assess(facts, pod).needs_person {
+        // Deleting a pod frees no fixed address while the plugin cannot remove sandboxes.
+        let is_unproven =
+            matches!(self, Self::OldSandbox(_)) && !pod.failure().is_some_and(is_ipam_error);
+        if self.assess(facts, pod).needs_person && !is_unproven {
             return self;
         }
         let Some(event) = stalls(facts, pod).iter().map(|series| series.kind).max() else {

@@ -1,14 +1,14 @@
-//! Pods whose sandbox the kubelet retries without progress, although no error refers to the plugin.
+//! Pods whose sandbox the kubelet retries without progress.
 //!
 //! A plugin that hangs causes only timeouts. If the plugin fails to remove a sandbox, the kubelet
 //! makes no new attempt and repeats only `SandboxChanged`.
 
 use chrono::TimeDelta;
 use ipam_inspect::pod_events::Series;
-use ipam_objects::pod_events::StartEvent;
+use ipam_objects::pod_events::SandboxEvent;
 
 use crate::Facts;
-use crate::message::is_bare_timeout;
+use crate::message::{is_bare_timeout, refers_to_plugin};
 use crate::pending::Pod;
 
 /// Time after which an Event has stopped. The kubelet writes a repeating one every five minutes.
@@ -18,7 +18,7 @@ const MAX_SILENCE: TimeDelta = TimeDelta::minutes(15);
 const MIN_REPEATS: u64 = 3;
 
 /// Time for which an Event may repeat harmlessly, such as while calico-node starts after a reboot.
-const MIN_DURATION: TimeDelta = TimeDelta::minutes(3);
+pub(crate) const MIN_DURATION: TimeDelta = TimeDelta::minutes(3);
 
 /// Returns the Events which show that a network step of a pod keeps failing.
 pub(crate) fn stalls<'a>(facts: &Facts<'a>, pod: &Pod<'_>) -> Vec<&'a Series> {
@@ -28,12 +28,15 @@ pub(crate) fn stalls<'a>(facts: &Facts<'a>, pod: &Pod<'_>) -> Vec<&'a Series> {
     let all = history.map_or(&[][..], |history| &history.series);
     let mut recent: Vec<_> = all.iter().filter(is_recent).collect();
     let has_stated_cause = recent.iter().any(|series| {
-        series.kind == StartEvent::SandboxFailed && !is_bare_timeout(&series.message)
+        series.kind == SandboxEvent::SandboxFailed && !is_bare_timeout(&series.message)
     });
     recent.retain(|series| match series.kind {
-        StartEvent::SandboxFailed => is_bare_timeout(&series.message),
+        SandboxEvent::SandboxFailed => is_bare_timeout(&series.message),
+        SandboxEvent::KillFailed => refers_to_plugin(&series.message),
         // Only Calico's IPAM shows whether each new sandbox gets an address.
-        StartEvent::SandboxChanged => !has_stated_cause && facts.scope.of_node(pod.node).is_none(),
+        SandboxEvent::SandboxChanged => {
+            !has_stated_cause && facts.scope.of_node(pod.node).is_none()
+        }
     });
     recent.retain(|series| repeats_without_progress(facts, pod, series));
     recent

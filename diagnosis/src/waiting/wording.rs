@@ -3,7 +3,7 @@
 use std::fmt;
 use std::net::IpAddr;
 
-use ipam_objects::pod_events::StartEvent;
+use ipam_objects::pod_events::SandboxEvent;
 use ipam_objects::requests::NO_IPAM;
 
 use super::Pod;
@@ -158,10 +158,11 @@ impl Cause {
     }
 }
 
-fn stalled(event: StartEvent) -> Wording {
+fn stalled(event: SandboxEvent) -> Wording {
     let symptom = match event {
-        StartEvent::SandboxChanged => "the Event SandboxChanged keeps repeating",
-        StartEvent::SandboxFailed => "sandbox creation keeps timing out",
+        SandboxEvent::SandboxChanged => "the Event SandboxChanged keeps repeating",
+        SandboxEvent::SandboxFailed => "sandbox creation keeps timing out",
+        SandboxEvent::KillFailed => "the network plugin cannot remove the pod's last sandbox",
     };
     Wording::alike(format!("{symptom}. The cause is unknown or outside IPAM"))
 }

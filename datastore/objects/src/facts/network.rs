@@ -141,6 +141,26 @@ fn last_end(pod: &CoreObject) -> Option<DateTime<Utc>> {
     times.max()
 }
 
+/// Why the kubelet has to remove the sandbox of a pod.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Teardown {
+    /// The pod is being deleted, and should be gone by this time.
+    Terminating(DateTime<Utc>),
+    /// The sandbox has died, but the status still shows its address.
+    DeadSandbox,
+}
+
+impl Teardown {
+    /// Reads a pod; `None` if it has no sandbox to remove, or already waits for a new one.
+    pub(crate) fn new(pod: &CoreObject, facts: &PodFacts<String>) -> Option<Self> {
+        if let Some(deadline) = non_empty(&pod.metadata.as_ref()?.deletion_timestamp) {
+            return deadline.parse().ok().map(Self::Terminating);
+        }
+        let is_dead = !pod.runs() && pod.status.as_ref().is_some_and(has_no_ready_sandbox);
+        (is_dead && !pod.needs_sandbox(facts)).then_some(Self::DeadSandbox)
+    }
+}
+
 fn has_no_ready_sandbox(status: &Status) -> bool {
     let mut conditions = status.conditions.iter().flatten();
     conditions.any(|c| c.kind == SANDBOX_READY && (c.status == "False" || c.status == false))
