@@ -310,6 +310,12 @@ impl<'a> Forecast<'a> {
         let mut steps = match fate {
             Fate::Released | Fate::UnreadOperator => Vec::new(),
             Fate::Calico => release(" if you cannot wait"),
+            Fate::CalicoAgeUnknown => vec![
+                Step::say(calico::CHECK_AGAIN),
+                release_step(format!(
+                    "if a leak remains or you cannot wait, release {them}"
+                )),
+            ],
             Fate::NodeNotReady => unready::steps(&self.unready_nodes(leaks)),
             Fate::Kept => vec![Step::run(
                 "see what prevents each release",
@@ -333,7 +339,7 @@ impl<'a> Forecast<'a> {
                 ". Alternatively, set `brake.allow` to permit the operator to release all leaks",
             ),
             Fate::Audit if self.breaker.is_none() => {
-                release(". The operator releases leaks automatically only with `mode: enforce`")
+                release(" manually until the operator runs with `mode: enforce`")
             }
             _ => release(""),
         };

@@ -167,10 +167,10 @@ impl OperatorPresence {
             } else if !SHOWN_ELSEWHERE.contains(&name.as_str())
                 && !Condition::is_expected(name, !state.enforces)
             {
-                let cause = format!("the operator reports that its {name} condition is {is_true}");
                 problems.push(Problem {
                     needs_person: !PASSING.contains(&name.as_str()),
-                    ..problem(ProblemKind::OperatorCondition, cause).with_detail(message)
+                    short_cause: format!("condition {name} is {is_true}"),
+                    ..problem(ProblemKind::OperatorCondition, message.clone())
                 });
             }
         }

@@ -43,9 +43,10 @@ pub struct RepairArgs {
     #[command(flatten)]
     pub given: Given,
 
-    /// Time between the two checks. The default applies only to a locked datastore. Without a lock,
-    /// the default is 15m, and a shorter wait requires --force.
-    #[arg(long, value_name = "DURATION", value_parser = duration, default_value = "1m")]
+    /// Time between the two checks. Default: 15m, or 1m if the datastore is locked. Without a lock,
+    /// a wait below 15m requires --force.
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    #[arg(default_value = "1m", hide_default_value = true)]
     pub wait: TimeDelta,
 
     /// Allow a --wait below 15m without a lock, and continue even if the operator's opt-outs are

@@ -16,7 +16,7 @@ use crate::step::first_steps;
 use crate::trial::{Trial, edit_pool};
 use crate::{Affected, Command, Lock, OperatorPresence, Step, changes, runbooks};
 
-/// Maximum number of addresses in one command.
+/// Maximum number of addresses or nodes in one command.
 const MAX_NAMES: usize = 10;
 
 /// Returns the names of the objects that findings are about, each once.
@@ -137,10 +137,10 @@ impl Remedies<'_> {
                 "releases the tunnel addresses that the node no longer uses",
             ),
             Cause::ServiceGone => release_unowned(findings),
-            Cause::NodeNotReady => delete_nodes(
-                names(findings),
-                "turns the node's addresses into leaks, which can then be released",
-            ),
+            Cause::NodeNotReady => vec![Step::run(
+"find out why the node is not ready",
+Command::kubectl("describe node").values(names(findings).iter().take(MAX_NAMES)),
+)],
             Cause::ReservedAllocated => vec![Step::say(
                 "no action is needed. The address will not be assigned again after its current \
                  owner releases it",
@@ -169,7 +169,7 @@ impl Remedies<'_> {
         }
         let text = match self.facts.operator {
             OperatorPresence::Present(state) if !state.enforces || !state.repairs_index => format!(
-                "{text}. The operator does this automatically only with `mode: enforce` and \
+                "{text}, which the operator does only with `mode: enforce` and \
                  `gc.indexRepair: repair`"
             ),
             _ => text.into(),
@@ -241,14 +241,14 @@ fn describe((namespace, name): &(String, String)) -> Step {
 }
 
 /// Returns the steps that delete Nodes. One command names one Node, because each is a decision.
-fn delete_nodes(nodes: BTreeSet<&str>, effect: &str) -> Vec<Step> {
+fn delete_nodes(nodes: BTreeSet<&str>) -> Vec<Step> {
     first_steps(nodes.into_iter().map(|node| {
         let delete = changes::delete_node(node);
         let that = format!(
             "the machine behind node {node} has been permanently removed and is not just down"
         );
         Step::run(format!("delete Node {node}"), delete)
-            .with_effect(effect)
+            .with_effect("removes the conflict with the node that now has the same address")
             .after_checking(that)
     }))
 }
@@ -257,10 +257,7 @@ fn free_node_addresses(findings: &[&AnyFinding]) -> Vec<Step> {
     let stuck = of_kind(findings, AnyFindingKind::TunnelMissing);
     let mut dead = names(&of_kind(findings, AnyFindingKind::NodeNotReady));
     dead.extend(stuck.iter().flat_map(|f| &f.nodes).map(String::as_str));
-    let mut steps = delete_nodes(
-        dead,
-        "removes the conflict with the node that now has the same address",
-    );
+    let mut steps = delete_nodes(dead);
     steps.extend(restart_calico(
         names(&stuck),
         "lets calico-node start now that the conflict is gone",

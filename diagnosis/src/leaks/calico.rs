@@ -55,6 +55,10 @@ const NAMESPACES: [&str; 2] = ["calico-system", "kube-system"];
 /// grace period, which can delay both the start of the wait and the release.
 const MAX_GRACE_PERIODS: i32 = 2;
 
+/// The step that shows whether the controller is late.
+pub(super) const CHECK_AGAIN: &str = "check again after twice the grace period (30 minutes by \
+    default). If the same leaks remain, calico-kube-controllers may be failing";
+
 /// A controller that is set to release leaks, and whose pod has started.
 pub(super) struct CalicoController<'a> {
     cache: &'a Inventory,

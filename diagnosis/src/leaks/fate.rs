@@ -48,8 +48,8 @@ impl Fate {
             }
             Self::Calico => "calico-kube-controllers releases leaks after its grace period",
             Self::CalicoAgeUnknown => {
-                "calico-kube-controllers should release leaks, but it may be failing. The age \
-                 of the leaks is unknown, so this cannot be checked"
+                "calico-kube-controllers is running and should release leaks after its grace \
+                 period, but the age of the leaks is unknown"
             }
             Self::CalicoLate => {
                 "calico-kube-controllers may be failing, as it has not released leaks that are \
