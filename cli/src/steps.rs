@@ -2,7 +2,7 @@
 
 use std::cell::RefCell;
 
-use ipam_diagnosis::{Command, Problem, Step, Target, with_short_ids};
+use ipam_diagnosis::{Command, Problem, Step, Target, capitalized, with_short_ids};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -156,16 +156,7 @@ pub(crate) fn steps_text(
 
 /// Returns a clause as a sentence.
 pub(crate) fn sentence(clause: &str, end: char) -> String {
-    let mut sentence = clause.trim_end_matches('.').to_owned();
-    // A name, such as that of a pod or a setting, keeps its spelling.
-    let first_word = clause.split(' ').next().unwrap_or_default();
-    if first_word
-        .chars()
-        .all(|c| c.is_ascii_lowercase() || c == ',')
-        && let Some(first) = sentence.get_mut(..1)
-    {
-        first.make_ascii_uppercase();
-    }
+    let mut sentence = capitalized(clause.trim_end_matches('.'));
     if !sentence.ends_with('?') {
         sentence.push(end);
     }

@@ -31,7 +31,7 @@ use self::pool::Drained;
 use self::residents::Residents;
 pub use self::residents::{Remedy, Resident, Templates};
 pub use self::room::Elsewhere;
-pub use self::steps::Stage;
+pub use self::steps::{Stage, WayBack};
 use crate::Facts;
 use crate::placement::UnfitPool;
 use crate::trial::Trial;

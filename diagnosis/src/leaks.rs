@@ -256,7 +256,7 @@ impl<'a> Forecast<'a> {
             Some(young) => young.qualify(&text),
             None => text,
         };
-        let mut step = Step::run(text, release);
+        let mut step = Step::run(text, release).with_subject("The release");
         if self.has_invalid_config {
             step = step.after_checking("the IPAM configuration is valid again");
         }

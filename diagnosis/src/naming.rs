@@ -65,8 +65,9 @@ pub(crate) enum Defect {
     UnknownCidr,
     /// The pool does not have this family.
     WrongFamily(Family),
-    /// The pool is not enabled, and has the state with this name.
-    NotEnabled(&'static str),
+    Disabled,
+    Deleting,
+    Masked,
     NotForWorkloads,
     BlocksTooSmallForWindows,
 }
@@ -77,10 +78,9 @@ impl fmt::Display for Defect {
             Self::UnknownName => f.write_str("does not exist"),
             Self::UnknownCidr => f.write_str("is not the CIDR of any pool"),
             Self::WrongFamily(family) => write!(f, "is not an IPv{} pool", family.number()),
-            Self::NotEnabled(state) if *state == PoolState::Deleting.as_str() => {
-                f.write_str("is being deleted")
-            }
-            Self::NotEnabled(state) => write!(f, "is {state}"),
+            Self::Disabled => f.write_str("is disabled"),
+            Self::Deleting => f.write_str("is being deleted"),
+            Self::Masked => f.write_str("is masked"),
             Self::NotForWorkloads => f.write_str("does not list Workload in its allowedUses"),
             Self::BlocksTooSmallForWindows => {
                 f.write_str("has blocks that are too small for a Windows node")
@@ -163,15 +163,17 @@ pub(crate) fn first_unusable(
             .iter()
             .filter(|row| row.value.cidr.as_ref().is_ok_and(has_cidr));
         let states = rows.map(|row| (row, PoolState::of(pools, &row.key)));
-        match states.min_by_key(|(_, state)| *state != PoolState::Enabled) {
-            None => return Some(Unusable::new(entry, Defect::UnknownCidr)),
+        let defect = match states.min_by_key(|(_, state)| *state != PoolState::Enabled) {
+            None => Defect::UnknownCidr,
+            Some((_, PoolState::Disabled)) => Defect::Disabled,
+            Some((_, PoolState::Deleting)) => Defect::Deleting,
+            Some((_, PoolState::Masked)) => Defect::Masked,
             Some((row, PoolState::Enabled)) => {
                 serves_pods |= row.value.allows(Use::Workload);
+                continue;
             }
-            Some((_, state)) => {
-                return Some(Unusable::new(entry, Defect::NotEnabled(state.as_str())));
-            }
-        }
+        };
+        return Some(Unusable::new(entry, defect));
     }
     let first = entries.first().filter(|_| !serves_pods)?;
     Some(Unusable::new(first, Defect::NotForWorkloads))

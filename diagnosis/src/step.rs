@@ -22,6 +22,9 @@ pub struct Step {
     /// What it achieves, as a clause that follows "this".
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub effect: Option<String>,
+    /// What has the effect, as the start of a sentence. The default is "This".
+    #[serde(skip)]
+    pub subject: Option<&'static str>,
     /// Number of waiting pods that get their addresses after this step, according to its simulation.
     #[serde(skip)]
     pub starts_pods: Option<usize>,
@@ -37,6 +40,7 @@ impl Step {
             text: text.into(),
             conditions: Vec::new(),
             effect: None,
+            subject: None,
             starts_pods: None,
             command: None,
         }
@@ -64,6 +68,13 @@ impl Step {
     #[must_use]
     pub fn with_effect(mut self, effect: impl Into<String>) -> Self {
         self.effect = Some(effect.into());
+        self
+    }
+
+    /// Sets what has the effect.
+    #[must_use]
+    pub(crate) fn with_subject(mut self, subject: &'static str) -> Self {
+        self.subject = Some(subject);
         self
     }
 
@@ -100,27 +111,12 @@ impl Step {
                 0 => format!("First make sure that {that}"),
                 _ => format!("Also make sure that {that}"),
             });
-        let subject = self.subject_of_effect();
+        let subject = self.subject.unwrap_or("This");
         let effect = self
             .effect
             .iter()
             .map(|effect| format!("{subject} {effect}"));
         first.chain(effect).collect()
-    }
-
-    /// Returns what has the effect. "This" would be misleading above a command that only simulates.
-    fn subject_of_effect(&self) -> &'static str {
-        let has_option = |option: &str| {
-            let mut words = self.command.iter().flat_map(|command| &command.argv);
-            words.any(|word| word == option)
-        };
-        if has_option("--add-pool") {
-            "Adding the pool"
-        } else if has_option("--reserve") {
-            "Creating the reservation"
-        } else {
-            "This"
-        }
     }
 
     /// Returns the action and the remarks, for outputs that have one text for a step.
@@ -154,9 +150,9 @@ impl Step {
 }
 
 /// Returns a clause as the start of a sentence. A name such as `calico-node` keeps its spelling.
-pub(crate) fn capitalized(clause: &str) -> String {
+pub fn capitalized(clause: &str) -> String {
     let mut text = clause.to_owned();
-    let first_word = clause.split([' ', ',']).next().unwrap_or_default();
+    let first_word = clause.split([' ', ',', ':']).next().unwrap_or_default();
     if !first_word.is_empty() && first_word.bytes().all(|byte| byte.is_ascii_lowercase()) {
         text[..1].make_ascii_uppercase();
     }

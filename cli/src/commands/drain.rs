@@ -141,7 +141,10 @@ impl Step {
         Self {
             description: stage.description.clone(),
             commands: lines(&stage.commands),
-            way_back: lines(&stage.way_back),
+            way_back: stage
+                .way_back
+                .as_ref()
+                .map_or_else(Vec::new, |way_back| lines(&way_back.commands)),
             stage,
         }
     }

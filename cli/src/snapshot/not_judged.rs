@@ -5,6 +5,7 @@ use ipam_accounting::Inventory;
 use ipam_accounting::plural::quantity;
 use ipam_objects::networks::networks_in_files;
 use ipam_objects::services;
+use ipam_objects::text::any_of;
 
 use super::Loaded;
 use crate::output::{CommandResult, OutputArgs, OutputFormat, Screen, note};
@@ -75,10 +76,7 @@ impl Loaded {
                 Some(_) => "because the cluster returned none",
                 None => "which may be missing from the dump",
             };
-            let lacking = match lacking.split_last() {
-                Some((last, rest)) if !rest.is_empty() => format!("{} or {last}", rest.join(", ")),
-                _ => lacking.concat(),
-            };
+            let lacking = any_of(&lacking);
             phrases.push(format!("anything that depends on {lacking} objects, {why}"));
         }
         let bad = self.dump.bad.iter();

@@ -13,7 +13,7 @@ use ipnet::{IpNet, Ipv4Net};
 
 pub use self::kinds::{ObjectKind, namespace_name, node_name, pool_name, pool_or_cidr};
 pub use self::moment::{Moment, MomentError, moment};
-pub use self::shown::{escape_json, is_unprintable, one_line, quoted};
+pub use self::shown::{any_of, escape_json, is_unprintable, one_line, quoted};
 pub use self::typed::{
     BOOLEANS, DURATION_UNITS, boolean, cidr, duration, integer, ip, listen_address, share, time,
     url,

@@ -15,7 +15,7 @@ use super::room::Elsewhere;
 use crate::calico_node::DaemonSet;
 use crate::drain::DrainInput;
 use crate::trial::{Refusal, Trial};
-use crate::{Command, Forecast, Step};
+use crate::{Command, Forecast, Step, capitalized};
 
 /// One step of a drain, which may take several commands.
 #[derive(Clone, Debug)]
@@ -24,20 +24,26 @@ pub struct Stage {
     pub description: String,
     /// None if the step needs a decision.
     pub commands: Vec<Command>,
-    /// Commands that open the pool again, only for the case that the description names.
-    pub way_back: Vec<Command>,
-    /// When to run those commands, as a clause that follows "if". Empty if there is no such case.
-    pub way_back_condition: &'static str,
+    /// How to open the pool again if the step fails.
+    pub way_back: Option<WayBack>,
     /// The description and the commands as steps, if they were made from some.
     pub steps: Vec<Step>,
+}
+
+/// Commands that undo a step.
+#[derive(Clone, Debug)]
+pub struct WayBack {
+    /// When to run the commands, as a clause that follows "if".
+    pub condition: &'static str,
+    /// The commands, of which there is at least one.
+    pub commands: Vec<Command>,
 }
 
 fn step(description: impl Into<String>, commands: impl IntoIterator<Item = Command>) -> Stage {
     Stage {
         description: description.into(),
         commands: commands.into_iter().collect(),
-        way_back: Vec::new(),
-        way_back_condition: "",
+        way_back: None,
         steps: Vec::new(),
     }
 }
@@ -65,11 +71,7 @@ impl Stage {
 }
 
 fn sentence(clause: &str) -> String {
-    let mut sentence = format!("{}.", clause.trim_end_matches('.'));
-    if let Some(first) = sentence.get_mut(..1) {
-        first.make_ascii_uppercase();
-    }
-    sentence
+    format!("{}.", capitalized(clause.trim_end_matches('.')))
 }
 
 /// Finds the steps for a pool.

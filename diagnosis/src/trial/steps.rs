@@ -9,6 +9,7 @@ use ipam::capacity::by_name::NO_NODE;
 use ipam::model::ConfigKind;
 use ipam_accounting::inventory::Trust;
 use ipam_objects::capabilities::CalicoRelease;
+use ipam_objects::text::any_of;
 use ipam_objects::wire::{PoolControllers, Wire as _};
 use ipnet::IpNet;
 
@@ -48,17 +49,14 @@ pub(crate) fn edit_pool(facts: &Facts<'_>, pool: &str, text: &str) -> Step {
 /// supply the range.
 pub(crate) fn check_reservation(what: &str, nets: &[IpNet]) -> Step {
     let text = format!("reserve {what}. This command only checks the range and prints the steps");
+    let step = |command| Step::run(text, command).with_subject("Creating the reservation");
     if nets.is_empty() {
-        let simulate = Command::simulate_reservation();
-        return Step::run(text, simulate)
+        return step(Command::simulate_reservation())
             .after_checking("CIDR is the range that you want to reserve")
             .with_effect("also protects addresses that the network assigns later");
     }
     let nets: Vec<_> = nets.iter().map(IpNet::to_string).collect();
-    Step::run(
-        text,
-        Command::ipamctl("simulate --reserve").value(nets.join(",")),
-    )
+    step(Command::ipamctl("simulate --reserve").value(nets.join(",")))
 }
 
 impl Facts<'_> {
@@ -96,7 +94,7 @@ impl Facts<'_> {
         ];
         let unseen = kinds.into_iter().filter(|(_, is_complete)| !is_complete);
         let unseen: Vec<_> = unseen.map(|(kind, _)| kind).collect();
-        (!unseen.is_empty()).then(|| unseen.join(" or "))
+        (!unseen.is_empty()).then(|| any_of(&unseen))
     }
 
     fn pool_object(&self, pool: &str) -> String {
@@ -119,7 +117,7 @@ impl Trial<'_> {
                     self.subject.are_pods_read(),
                 )]
             }
-            Change::AddPool(pool) => vec![pool.step(facts)],
+            Change::AddPool(pool) => vec![pool.step(facts).with_subject("Adding the pool")],
             Change::Enable(pool) => {
                 let mut conditions = vec![format!("pool {pool} is not being drained")];
                 if let Some(unseen) = facts.unseen_users() {
@@ -166,10 +164,9 @@ impl Trial<'_> {
             .is_managed(pool)
             .then(|| self.set_in_installation(pool, "`disableNewAllocations: false`"));
         let command = changes::set_field(&facts.pool_object(pool), "disabled", false.into());
-        first
-            .into_iter()
-            .chain([Step::run(format!("enable pool {pool}"), command)])
-            .collect()
+        let enable =
+            Step::run(format!("enable pool {pool}"), command).with_subject("Enabling the pool");
+        first.into_iter().chain([enable]).collect()
     }
 
     fn disable(&self, pool: &str) -> Vec<Step> {
@@ -274,7 +271,7 @@ impl Trial<'_> {
                 changes::set_strict_affinity(false),
             ),
         };
-        let step = Step::run(text, command);
+        let step = Step::run(text, command).with_subject("The new setting");
         if !(is_switched && after.strict_affinity) {
             return step;
         }

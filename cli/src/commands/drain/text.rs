@@ -92,11 +92,11 @@ fn steps(steps: &[Step], target: &Target, screen: &Screen) -> String {
             out += &mark;
             out += crate::steps::steps_text(&stage.steps, target, mark.len(), screen).trim_start();
         }
-        if !stage.way_back.is_empty() {
-            let label = format!("Run the following only if {}:", stage.way_back_condition);
+        if let Some(way_back) = &stage.way_back {
+            let label = format!("Run the following only if {}:", way_back.condition);
             out += &screen.fold(&label, mark.len());
+            out += &commands(&way_back.commands, target, mark.len() + 3, screen);
         }
-        out += &commands(&stage.way_back, target, mark.len() + 3, screen);
     }
     out
 }

@@ -1,6 +1,8 @@
 //! The top of the overview: whether IPAM is healthy, and what to do next.
 
-use ipam_diagnosis::{Command, Diagnosis, Line, Problem, Step, Target, with_short_ids};
+use ipam_diagnosis::{
+    Command, Diagnosis, Line, Problem, Step, Target, capitalized, with_short_ids,
+};
 use maud::{Markup, html};
 
 use super::rows::span;
@@ -108,12 +110,7 @@ fn step(step: &Step, target: &Target) -> Markup {
 
 /// Renders a clause as a sentence. A name at its start keeps its spelling.
 pub(super) fn sentence(clause: &str) -> Markup {
-    let first_word = clause.split([' ', ',', ':']).next().unwrap_or_default();
-    let mut text = clause.to_owned();
-    if !first_word.is_empty() && first_word.bytes().all(|byte| byte.is_ascii_lowercase()) {
-        text[..1].make_ascii_uppercase();
-    }
-    html! { (with_code(&text)) "." }
+    html! { (with_code(&capitalized(clause))) "." }
 }
 
 /// Renders a text, with the parts between backticks as code.

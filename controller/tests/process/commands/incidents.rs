@@ -134,7 +134,7 @@ fn every_alert_runbook_has_meaning_impact_diagnosis_and_fix() {
         let section = sections.find(|section| section.lines().next() == Some(alert.name));
         let paragraphs = section.expect("a runbook").split("\n\n");
         let first_words = paragraphs.filter_map(|paragraph| paragraph.split(' ').next());
-        let found = Vec::from_iter(first_words.filter(|word| labels.contains(word)));
+        let found: Vec<_> = first_words.filter(|word| labels.contains(word)).collect();
         assert_eq!(found, labels, "{}", alert.name);
     }
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use ipam::audit::MissingKinds;
 use ipam_accounting::facts::Lookup;
 use ipam_accounting::inventory::{Completeness, Trust};
+use ipam_objects::text::any_of;
 use ipam_objects::update::Update;
 
 use super::Loader;
@@ -14,14 +15,6 @@ use crate::notes::Topic;
 
 /// Kinds of the owners of addresses.
 const OWNERS: [&str; 4] = ["Pod", "Node", "VirtualMachine", "VirtualMachineInstance"];
-
-/// Formats kinds as alternatives, such as `Pod, Node or IPPool`.
-fn any_of(kinds: &[&str]) -> String {
-    match kinds.split_last() {
-        Some((last, rest)) if !rest.is_empty() => format!("{} or {last}", rest.join(", ")),
-        _ => kinds.concat(),
-    }
-}
 
 impl Loader<'_> {
     /// Determines of which kinds the dump has all objects, and of which it lacks some. `stated` are

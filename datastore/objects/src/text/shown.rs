@@ -48,6 +48,14 @@ pub fn escape_json(json: &str) -> Cow<'_, str> {
     escaped.into()
 }
 
+/// Lists alternatives, such as `Pod, Node or IPPool`.
+pub fn any_of(words: &[&str]) -> String {
+    match words.split_last() {
+        Some((last, rest)) if !rest.is_empty() => format!("{} or {last}", rest.join(", ")),
+        _ => words.concat(),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;

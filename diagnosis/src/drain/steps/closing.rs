@@ -5,7 +5,7 @@ use ipam_accounting::plural::quantity;
 use ipam_objects::networks::CONFIG_MAP;
 use ipam_objects::requests::POOLS;
 
-use super::{Plan, Stage, sentence, step};
+use super::{Plan, Stage, WayBack, sentence, step};
 use crate::machines::stranded_machines;
 use crate::trial::{Change, Refusal};
 use crate::{Command, Step, changes};
@@ -29,18 +29,20 @@ impl Plan<'_> {
 
     /// Adds the way back to a step, or says that there is none. `condition` follows "if".
     pub(super) fn with_way_back(&self, mut stage: Stage, condition: &'static str) -> Stage {
-        stage.way_back_condition = condition;
+        let mut commands = Vec::new();
         match self.reopen() {
             Ok(steps) => {
                 if let Some(edit) = steps.first().filter(|_| self.pool.is_managed) {
                     stage.description += &format!(" To re-enable the pool, first {}.", edit.text);
                 }
-                stage
-                    .way_back
-                    .splice(..0, steps.into_iter().filter_map(|step| step.command));
+                commands.extend(steps.into_iter().filter_map(|step| step.command));
             }
             Err(refusal) => stage.description += &format!(" {}", no_way_back(&refusal)),
         }
+        stage.way_back = (!commands.is_empty()).then_some(WayBack {
+            condition,
+            commands,
+        });
         stage
     }
 
@@ -120,11 +122,15 @@ impl Plan<'_> {
         let description = "Start a probe pod to verify that new pods get an address. You can use \
             any image and settings that your cluster accepts. If the probe pod gets no address, \
             re-enable the pool and do not restart anything.";
-        let stage = Stage {
-            way_back: vec![delete.clone()],
-            ..step(description, [run, wait, delete])
-        };
-        Some(self.with_way_back(stage, "the probe pod gets no address"))
+        let condition = "the probe pod gets no address";
+        let mut stage =
+            self.with_way_back(step(description, [run, wait, delete.clone()]), condition);
+        let way_back = stage.way_back.get_or_insert(WayBack {
+            condition,
+            commands: Vec::new(),
+        });
+        way_back.commands.push(delete);
+        Some(stage)
     }
 
     /// Returns a step if pods hang. `prohibition` is a sentence about what has to wait for them.
