@@ -158,12 +158,17 @@ impl Loaded {
             // The commands that have `--config` warn of mistakes in opt-outs.
             drop(OptOutArgs::default().apply(self)?);
         }
+        self.read_networks();
+        self.operator = Some(crate::operator_state::read(self));
+        Ok(())
+    }
+
+    /// Adds the CNI configurations of a cluster, as far as the user may read them.
+    pub(crate) fn read_networks(&mut self) {
         if let Some(cluster) = &self.cluster {
             let (found, _) = cluster.wait(readable_networks(&cluster.store));
             add_networks(&mut self.dump.requests, found);
         }
-        self.operator = Some(crate::operator_state::read(self));
-        Ok(())
     }
 }
 

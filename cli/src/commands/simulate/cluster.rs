@@ -403,6 +403,7 @@ fn has_new_finding(after: &[AnyFinding], before: &[AnyFinding]) -> bool {
 /// Runs the command on a cluster or dump.
 pub(super) fn run(args: &SimulateArgs) -> Result<CommandResult, Error> {
     let mut loaded = load(args)?;
+    loaded.read_networks();
     let now = args.judging.now();
     loaded.cache.set_time(Some(now));
     let cluster = Known::of(&loaded, now).with_requests(None)?;
