@@ -132,7 +132,7 @@ fn breaker(hold: &BreakerHold, document: &Document) -> Vec<String> {
             hold.limit
         ),
         "To simulate without the circuit breaker, use --brake-max-share 1".into(),
-        "In a real cluster, these releases need manual action:".into(),
+        "In the cluster that the file came from, these releases need manual action:".into(),
     ];
     lines.extend(steps(&hold.steps, &document.target, "  "));
     lines

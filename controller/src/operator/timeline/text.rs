@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use chrono::TimeDelta;
 use ipam_accounting::Time;
 use ipam_accounting::plural::quantity;
-use ipam_diagnosis::{Area, Step, Target};
+use ipam_diagnosis::{Area, Command, Step, Target};
 use ipam_objects::text::to_rfc3339;
 
 use super::{Document, summary};
@@ -18,6 +18,9 @@ use crate::state::policy::Mode;
 const CONTAINER_ID: usize = 64;
 /// Number of digits that are shown of each end of a container ID.
 const SHOWN_DIGITS: usize = 6;
+/// A pasted command would otherwise change whichever cluster the reader's kubeconfig selects.
+const FOR_THE_CLUSTER: &str =
+    "Commands without --from are meant for the cluster that the file came from.";
 
 impl Document {
     /// Formats the timeline and the totals as text.
@@ -69,7 +72,15 @@ impl Document {
     /// Returns the problems with their steps. Why leaks are kept is a subject of the summary.
     fn remedies(&self) -> Vec<String> {
         let mut lines = Vec::new();
-        for problem in self.problems.iter().filter(|p| p.area != Area::Leaks) {
+        let problems = self.problems.iter().filter(|p| p.area != Area::Leaks);
+        let mut commands = problems
+            .clone()
+            .flat_map(|problem| &problem.steps)
+            .flat_map(|step| &step.command);
+        if commands.any(Command::needs_cluster) {
+            lines.push(format!("  {FOR_THE_CLUSTER}"));
+        }
+        for problem in problems {
             lines.push(format!("  {}", problem.cause));
             // Other evidence repeats the findings.
             if problem.concerns(Area::Leaks) {
