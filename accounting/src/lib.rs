@@ -28,6 +28,13 @@
 //! # Ok::<(), ipnet::AddrParseError>(())
 //! ```
 //!
+//! The verdicts use two more terms:
+//!
+//! * A pod **vouches** for the addresses that it reports if it has not finished and does not use the
+//!   host network. Its report then proves that these addresses are in use.
+//! * A node has **departed** if its Node object is known not to exist. The manual calls it a deleted
+//!   node. A node that is merely not ready has not departed.
+//!
 //! | module | content |
 //! |---|---|
 //! | [`set`] | sets of IPv4 and IPv6 addresses |

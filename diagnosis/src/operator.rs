@@ -253,7 +253,7 @@ fn restart(state: &OperatorState) -> Step {
     )
 }
 
-/// Returns the problem of a leader that its kubelet neither stops nor reconfigures.
+/// Returns the problem of a leader that is adrift: it still runs, but its kubelet does not work.
 fn adrift(state: &OperatorState, pod: &str, although: &str) -> Problem {
     let cause = format!("operator pod {pod} is still the leader, although {although}");
     let delete = changes::stop_operator(&state.namespace, pod);

@@ -46,11 +46,14 @@ use crate::{Error, Ipam};
 impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// Assigns addresses, IPv4 first. Fewer addresses than requested are not an error:
     /// [`FamilyAssignment::stopped`] holds the reason, if there is one. Each address has the prefix
-    /// length of its block; callers narrow it.
+    /// length of its block, such as /26. Use [`IpNet::addr`](crate::IpNet::addr) to get the address
+    /// alone. The [guide](crate::guide) has an example.
     ///
     /// # Errors
-    /// Returns the error that ended the assignment if no address was assigned and none may have
-    /// been assigned by a write whose outcome is unknown.
+    /// An error means that this call has left no address assigned. If the call fails after it has
+    /// assigned an address, or after a write that may have done so, the result is `Ok`. The error is
+    /// then in [`FamilyAssignment::stopped`], and the uncertain addresses are in
+    /// [`FamilyAssignment::unknown`].
     pub async fn auto_assign(&self, args: &AutoAssign) -> Result<Assigned, Error> {
         args.check()?;
         let mut handover = FamilyHandover::default();

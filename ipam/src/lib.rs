@@ -7,15 +7,41 @@
 //! itself depends on neither Kubernetes nor an async runtime.
 //!
 //! ```
-//! use ipam::{Ipam, MemStore, SystemClock};
+//! use ipam::ids::HandleId;
+//! use ipam::{AutoAssign, Ipam, MemStore, SystemClock, Use};
+//! # use ipam::Table;
+//! # use ipam::model::{Allocatable, Node, NodeKind, Pool, PoolKind};
 //!
-//! let ipam = Ipam::new(MemStore::new(), SystemClock);
-//! let pools = futures::executor::block_on(ipam.utilization(&[]))?;
-//! assert_eq!(pools.len(), 1, "the entry for blocks that lie in no pool");
-//! # Ok::<(), ipam::StoreError>(())
+//! # futures::executor::block_on(async {
+//! # let store = MemStore::new();
+//! # let pool = Pool {
+//! #     cidr: Ok("10.0.0.0/26".parse()?),
+//! #     block_size: 26,
+//! #     node_selector: "all()".into(),
+//! #     namespace_selector: String::new(),
+//! #     allowed_uses: vec!["Workload".into()],
+//! #     manual: false,
+//! #     disabled: false,
+//! #     deleting: false,
+//! #     allocatable: Allocatable::Unstated,
+//! # };
+//! # Table::<PoolKind>::create(&store, &"default".into(), pool).await?;
+//! # let node = Node { labels: Default::default() };
+//! # Table::<NodeKind>::create(&store, &"node-1".into(), node).await?;
+//! // `store` is a `MemStore` with the pool 10.0.0.0/26 and the node `node-1`.
+//! let ipam = Ipam::new(store, SystemClock);
+//!
+//! let request = AutoAssign::new("node-1", Use::Workload).v4(1).handle("sandbox-1");
+//! let assigned = ipam.auto_assign(&request).await?.v4.expect("IPv4 was requested");
+//! assert_eq!(assigned.ips[0].addr().to_string(), "10.0.0.0");
+//!
+//! ipam.release_by_handle(&HandleId::new("sandbox-1")).await?;
+//! assert_eq!(ipam.ips_by_handle("sandbox-1").await?, None);
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! # }).expect("nothing fails in memory");
 //! ```
 //!
-//! The module [`guide`] connects to a cluster, finds its leaks, and assigns and releases addresses.
+//! The module [`guide`] shows how to set up such a store, connect to a cluster, and find leaks.
 //!
 //! # Concepts
 //!

@@ -89,8 +89,8 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             .await
     }
 
-    /// Works like [`Ipam::release_ips`], but reuses the rows of handles in `known`. For callers
-    /// that release many addresses in several calls.
+    /// Releases addresses like [`Ipam::release_ips`], and caches the handle objects in `known`. To
+    /// release many addresses in batches with fewer reads, pass the same `known` to each call.
     ///
     /// # Errors
     /// Those of [`Ipam::release_ips`].

@@ -29,9 +29,9 @@ pub struct Completeness {
     pub vmis: bool,
     /// Whether all block affinities are known.
     pub affinities: bool,
-    /// Whether an empty list of pods or nodes proves nothing. Every running cluster has pods and
-    /// nodes, so an empty list is probably wrong. Clusters without VMs are common, so VMs are
-    /// exempt.
+    /// If `true`, an empty list of pods or nodes counts as incomplete, so it makes no address a
+    /// leak. Every running cluster has pods and nodes, so such a list is probably wrong. This does
+    /// not apply to VMs, because clusters without VMs are common.
     pub not_if_empty: bool,
 }
 

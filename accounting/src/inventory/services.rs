@@ -144,7 +144,8 @@ impl Inventory {
         Some(self.service_names.text(service))
     }
 
-    /// Returns the Service to which `ip` is allocated by `slot`, and what is known about it.
+    /// Returns the Service that owns an allocation, as `namespace/name`, and whether that Service
+    /// still uses the address. `slot` is the allocation of `ip`. Returns `None` for other owners.
     pub fn service_state(&self, ip: IpAddr, slot: &Slot) -> Option<(&str, ServiceState<'_>)> {
         let owner = self.service_text(slot)?;
         Some((owner, self.services.state(owner, ip)))

@@ -108,7 +108,8 @@ pub struct KindWatcher {
     relist: Option<Relist>,
     /// Whether that list has an older revision than one seen before.
     went_back: bool,
-    /// Whether that list is due to a lost event, for which [`Relist`] has no variant.
+    /// Whether the kind is listed again because its watch has lost an event. [`Relist`] is
+    /// published, and cannot gain a variant for this reason.
     is_contradicted: bool,
     /// Last failure since the last sign of life of a watch, or since the kind was not served.
     failure: Option<String>,

@@ -21,7 +21,7 @@ pub(super) enum Cause {
     Unallocated,
     /// Two enabled pools would create blocks over each other's.
     PoolsOverlap,
-    /// A pool would create blocks over existing ones, also for a restarted pod.
+    /// New blocks of a pool would overlap existing blocks. A restart can create such a block.
     BlockSize,
     /// Somebody uses an address that belongs to another.
     SharedAddress,

@@ -28,6 +28,7 @@ macro_rules! problem_kinds {
     };
 }
 
+// The comment of each kind is also its meaning in `docs/reference/commands.md`.
 problem_kinds! {
     // Addresses that are used twice, or may be.
     /// It is uncertain whether Calico's IPAM assigns the addresses of pods.
@@ -56,7 +57,7 @@ problem_kinds! {
     BlocksOverlap = "blocks-overlap",
     /// The route of a block covers the address of a node.
     BlockContainsNodes = "block-contains-nodes",
-    /// A pool overlaps the range of Services or load balancers, and only their present addresses are
+    /// A pool overlaps the range of Services or load balancers, and only their current addresses are
     /// reserved.
     PoolInServiceCidr = "pool-in-service-cidr",
 
@@ -111,7 +112,7 @@ problem_kinds! {
     OldSandbox = "old-sandbox",
     /// The address of a virtual machine is in no enabled pool.
     VmWithoutPool = "vm-without-pool",
-    /// The sandbox of a pod fails.
+    /// A pod's network setup fails, or is retried without progress.
     SandboxFails = "sandbox-fails",
     /// A pod's sandbox cannot be removed.
     SandboxNotRemoved = "sandbox-not-removed",
@@ -121,7 +122,7 @@ problem_kinds! {
     IpamErrorDespiteRoom = "ipam-error-despite-room",
     /// The plugin of a node reads the API group that Calico's migration has locked.
     ReadsLockedGroup = "reads-locked-group",
-    /// The IPAM of a secondary network has given no address.
+    /// The IPAM of a secondary network did not assign an address.
     OtherNetwork = "other-network",
     /// calico-node has not set up the node of a pod.
     WaitsForCalicoNode = "waits-for-calico-node",
@@ -131,7 +132,7 @@ problem_kinds! {
     WaitsForOtherPlugin = "waits-for-other-plugin",
     /// A waiting pod already has its address.
     WaitsWithAddress = "waits-with-address",
-    /// IPAM has free addresses for a pod, and no Event reports a failed sandbox.
+    /// IPAM has free addresses for a pod, and no Event reports a network failure.
     WaitsElsewhere = "waits-elsewhere",
     /// Too little is known to say why a pod waits.
     WaitsUnexplained = "waits-unexplained",
@@ -171,9 +172,9 @@ problem_kinds! {
     // The datastore lock and the operator.
     /// The datastore is locked.
     Locked = "locked",
-    /// The operator does not run.
+    /// The operator is not running.
     OperatorStopped = "operator-stopped",
-    /// The operator still leads, although Kubernetes shows it as stopped.
+    /// The operator is still the leader, although Kubernetes shows it as stopped.
     OperatorAdrift = "operator-adrift",
     /// The operator is paused.
     OperatorPaused = "operator-paused",

@@ -25,7 +25,10 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// Assigns the given address. Reservations, selectors and the assignment mode of the pool are
     /// ignored, because the caller asks for this address explicitly.
     ///
-    /// Returns why a count of the handle stays too high, if it does. Index repair corrects it later.
+    /// `Ok` always means that the address is assigned. `Ok(Some(text))` adds a warning to log: the
+    /// handle counts more addresses than it has, which [`Ipam::repair`] can correct later.
+    ///
+    /// The [guide](crate::guide) shows how to set up a client and how to release an address.
     ///
     /// # Errors
     /// See [`Error`]. After [`Error::UnknownOutcome`] the address may be assigned.

@@ -38,7 +38,7 @@ struct Shared {
     block: Option<Row<BlockKind>>,
 }
 
-/// Lists that a call read, and when.
+/// The objects that one assignment has listed, which concurrent assignments may reuse.
 #[derive(Debug)]
 pub(super) struct Lists {
     pub(super) snapshot: Arc<AssignmentSnapshot>,

@@ -192,9 +192,9 @@ fn case_with(
     Case::decide(ip, pool(), users, holder)
 }
 
-/// Returns whether the subject of a finding is a handle or affinity of a lost block that is still in
-/// use. An adoption learns from them who had the block and its addresses, and nodes route to the
-/// block only as long as the affinity exists.
+/// Returns whether a finding is about a handle or affinity that must be kept, because its block is
+/// missing while addresses of that block are in use. Adoption reads the previous owners from these
+/// objects, and nodes route to the block only as long as its affinity exists.
 pub fn needs_rows(cache: &Inventory, subject: &FindingSubject) -> bool {
     let blocks = match &subject.row {
         SubjectRow::Handle(_, blocks) => blocks.as_slice(),

@@ -1,10 +1,11 @@
-//! The tables of rules and of findings in the reference, which are generated from the code.
+//! The tables of rules, findings and problems in the reference, which are generated from the code.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use ipam::audit::{AnyFindingKind, Severity};
 use ipam_accounting::{Verdict, VerdictKind};
+use ipam_diagnosis::ProblemKind;
 use ipam_tests::golden::golden_tables;
 use ipam_tests::repo;
 
@@ -44,10 +45,15 @@ fn meaning(source: &str, kind: AnyFindingKind) -> String {
         Some(basic) => format!("\n    {basic:?} = "),
         None => format!("\n    {kind:?},"),
     };
-    let (before, _) = source.split_once(&variant).expect("a declared variant");
+    doc_comment(source, &variant)
+}
+
+/// Returns the doc comment that precedes the text `variant` in `source`, as one line.
+fn doc_comment(source: &str, variant: &str) -> String {
+    let (before, _) = source.split_once(variant).expect("a declared variant");
     let lines = before.lines().rev();
     let mut comment = Vec::from_iter(lines.map_while(|line| line.strip_prefix("    /// ")));
-    assert!(!comment.is_empty(), "{kind:?} has no doc comment");
+    assert!(!comment.is_empty(), "{variant} has no doc comment");
     comment.reverse();
     comment.join(" ")
 }
@@ -73,4 +79,17 @@ fn every_kind_of_finding_is_documented() {
     ];
     let tables = sources.map(|(name, severity)| (name, table_of_findings(&source, severity)));
     golden_tables("docs/reference/findings.md", &tables);
+}
+
+#[test]
+fn every_kind_of_problem_is_documented() {
+    let source = std::fs::read_to_string(repo("diagnosis/src/problem/kind.rs")).expect("found");
+    let mut kinds = ProblemKind::ALL.to_vec();
+    kinds.sort_by_key(|kind| kind.as_str());
+    let mut table = String::from("| Kind | Meaning |\n|---|---|\n");
+    for kind in kinds {
+        let meaning = doc_comment(&source, &format!("\n    {kind:?} = "));
+        let _ = writeln!(table, "| `{}` | {meaning} |", kind.as_str());
+    }
+    golden_tables("docs/reference/commands.md", &[("ProblemKind", table)]);
 }
