@@ -16,6 +16,7 @@ mod restarts;
 mod room;
 mod rows;
 mod screen;
+mod selectors;
 mod setups;
 mod tried_steps;
 mod users;

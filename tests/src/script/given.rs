@@ -443,10 +443,14 @@ impl World {
             _ if cidr.contains(':') => 122,
             _ => 26,
         };
+        let node_selector = match rest {
+            [.., "selector", selector] => *selector,
+            _ => "all()",
+        };
         let pool = Pool {
             cidr: cidr.parse().map_err(|_| cidr.to_owned()),
             block_size,
-            node_selector: "all()".into(),
+            node_selector: node_selector.into(),
             namespace_selector: String::new(),
             allowed_uses: vec!["Workload".into()],
             manual: false,

@@ -32,9 +32,10 @@ use ipam::Family;
 use ipam_tests::say;
 
 use self::commands::Kind;
-use self::complications::break_plugin;
+use self::complications::{break_plugin, delay_pods};
 use self::faults::{Fault, Hit, broken_cluster, emptied_cluster, sound_cluster};
 use self::person::{Adviser, Ending, Log, Person};
+use self::world::World;
 
 const SEEDS: u64 = Fault::PAIRS;
 
@@ -166,12 +167,7 @@ fn assert_variety(runs: &[Run]) {
         let is_met = runs.iter().any(|run| run.log.steps.contains(&step));
         assert!(is_met, "no run has a step {step:?}");
     }
-    for kind in [
-        "pools-overlap",
-        "pools-share-blocks",
-        "sandbox-fails",
-        "waits-unexplained",
-    ] {
+    for kind in ["pools-overlap", "pools-share-blocks", "sandbox-fails"] {
         let is_met = runs.iter().any(|run| run.log.problems.contains(kind));
         assert!(is_met, "no run has a problem {kind}");
     }
@@ -239,4 +235,25 @@ fn random_cluster_without_a_fault_is_healthy() {
             "seed {seed}: {diagnosis:#}"
         );
     }
+}
+
+#[test]
+fn pods_that_wait_for_other_reasons_never_change_the_exit_status() {
+    let status = |world: &World| dump::run_on_dump(world, &["doctor"]).2;
+    let mut statuses = BTreeSet::new();
+    for seed in (0..SEEDS).step_by(12) {
+        for mut world in [sound_cluster(seed), broken_cluster(seed).0] {
+            world.record.has_events = true;
+            let mut delayed = world.clone();
+            delay_pods(&mut delayed, &mut Rng::with_seed(seed));
+            if delayed.record.delays.is_empty() {
+                continue;
+            }
+            world.settle();
+            let expected = status(&world);
+            assert_eq!(status(&delayed), expected, "seed {seed}");
+            statuses.insert(expected);
+        }
+    }
+    assert_eq!(statuses, BTreeSet::from([Some(0), Some(2)]));
 }

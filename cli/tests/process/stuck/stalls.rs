@@ -1,5 +1,7 @@
-//! Pods that get no sandbox although no Event reports an error, and healthy pods that look alike.
+//! Sandboxes that are not created or not removed, and healthy pods that look alike.
 //! It is 20:35:20 in all tests.
+
+mod removal;
 
 use ipam_tests::lab::cluster::{Cluster, annotated};
 use serde_json::{Value, json};
@@ -11,6 +13,10 @@ use crate::support::fixtures::{
 };
 use crate::support::sandbox_errors::{POOL_FULL, of_calico};
 
+const FAILED: &str = "FailedCreatePodSandBox";
+const TIMEOUT: &str = "rpc error: code = DeadlineExceeded desc = context deadline exceeded";
+const NO_RUNTIME: &str = "failed to get sandbox runtime: no runtime for gpu is configured";
+
 fn at(time: &str) -> String {
     format!("2026-11-29T{time}Z")
 }
@@ -19,9 +25,9 @@ fn created(time: &str) -> Value {
     json!({"metadata": {"creationTimestamp": at(time)}})
 }
 
-fn condition(kind: &str, status: &str, since: &str) -> Value {
-    let condition = json!({"type": kind, "status": status, "lastTransitionTime": at(since)});
-    json!({"status": {"conditions": [condition]}})
+fn sandbox_down() -> Value {
+    let condition = json!({"type": "PodReadyToStartContainers", "status": "False"});
+    json!({"status": {"phase": "Running", "conditions": [condition]}})
 }
 
 /// Returns a cluster whose pod `w` was created at 18:00, and has no address.
@@ -39,10 +45,8 @@ fn with_address(since: &str) -> Cluster {
 }
 
 /// Returns the same after a reboot of the node, which has ended the sandbox of the pod.
-fn rebooted(reboot: &str, allocated: &str) -> Cluster {
-    with_address(allocated)
-        .with(json!({"status": {"phase": "Running"}}))
-        .with(condition("PodReadyToStartContainers", "False", reboot))
+fn rebooted(allocated: &str) -> Cluster {
+    with_address(allocated).with(sandbox_down())
 }
 
 /// Adds an Event about the pod `w`.
@@ -53,6 +57,11 @@ fn event(cluster: Cluster, reason: &str, count: u32, first: &str, last: &str) ->
         "firstTimestamp": at(first), "lastTimestamp": at(last)}))
 }
 
+/// Adds an Event about the pod `w` that has repeated for half an hour.
+fn repeating(cluster: Cluster, reason: &str, message: &str) -> Cluster {
+    event(cluster, reason, 40, "20:05:00", "20:35:00").with(json!({"message": message}))
+}
+
 /// Diagnoses a cluster whose Events were read.
 fn doctor(cluster: Cluster) -> Diagnosed {
     let cluster = event(cluster, "Scheduled", 1, "18:00:00", "18:00:00");
@@ -61,7 +70,7 @@ fn doctor(cluster: Cluster) -> Diagnosed {
 
 #[test]
 fn a_sandbox_that_keeps_changing_is_a_problem() {
-    for cluster in [waiting(), rebooted("20:30:00", "18:00:05")] {
+    for cluster in [waiting(), rebooted("18:00:05")] {
         let found = doctor(event(cluster, "SandboxChanged", 20, "20:30:00", "20:33:00"));
         found.needs(&["sandbox-fails"]);
         found.affects(&["ns/w"]);
@@ -72,7 +81,7 @@ fn a_sandbox_that_keeps_changing_is_a_problem() {
 #[test]
 fn a_sandbox_may_change_after_a_reboot() {
     let changed = |count, first, last| {
-        let cluster = rebooted("20:25:00", "18:00:05");
+        let cluster = rebooted("18:00:05");
         event(cluster, "SandboxChanged", count, first, last)
     };
     doctor(changed(1, "20:25:00", "20:25:00")).needs(&[]);
@@ -86,54 +95,72 @@ fn a_sandbox_may_change_after_a_reboot() {
 }
 
 #[test]
-fn a_pod_has_recovered_once_it_pulls_its_image_or_keeps_a_new_address() {
-    let changed = |allocated| {
-        let cluster = rebooted("20:00:00", allocated);
-        event(cluster, "SandboxChanged", 90, "20:00:00", "20:28:00")
-    };
-    doctor(changed("20:30:20")).needs(&[]);
-    doctor(changed("20:30:21")).needs(&["sandbox-fails"]);
-    let pulling = |time| event(changed("20:34:00"), "Pulling", 1, time, time);
-    doctor(pulling("20:34:01")).needs(&[]);
-    doctor(pulling("19:50:00")).needs(&["sandbox-fails"]);
+fn retries_count_only_since_the_newest_address_and_the_creation_of_the_pod() {
+    let changed = |cluster| doctor(repeating(cluster, "SandboxChanged", ""));
+    changed(rebooted("20:32:00")).needs(&["sandbox-fails"]);
+    changed(rebooted("20:32:01")).needs(&[]);
+    changed(waiting().with(created("20:32:00"))).needs(&["sandbox-fails"]);
+    changed(waiting().with(created("20:32:01"))).needs(&[]);
 }
 
 #[test]
-fn fifteen_minutes_without_a_sandbox_need_an_explanation() {
-    let scheduled = |time| waiting().with(condition("PodScheduled", "True", time));
-    let found = doctor(scheduled("20:20:20"));
-    found.needs(&["waits-unexplained"]);
-    assert_eq!(found.commands(), ["kubectl describe pod -n ns w"]);
-    doctor(scheduled("20:20:21")).needs(&[]);
-
-    doctor(rebooted("20:20:20", "18:00:05")).needs(&["waits-unexplained"]);
-    doctor(rebooted("20:20:21", "18:00:05")).needs(&[]);
-}
-
-#[test]
-fn another_cause_explains_a_long_wait() {
-    for reason in ["FailedMount", "FailedAttachVolume", "Pulling"] {
-        doctor(event(waiting(), reason, 1, "20:00:00", "20:00:00")).needs(&[]);
-        // This Event is about the start before the reboot.
-        let cluster = rebooted("20:10:00", "18:00:05");
-        doctor(event(cluster, reason, 1, "20:00:00", "20:00:00")).needs(&["waits-unexplained"]);
+fn a_long_wait_without_a_network_failure_is_a_note() {
+    for cluster in [
+        waiting(),
+        repeating(waiting(), "NotInventedYet", ""),
+        rebooted("18:00:05"),
+        waiting().with(annotated("ipAddrsNoIpam", r#"["10.9.0.1"]"#)),
+    ] {
+        let found = doctor(cluster);
+        found.needs(&[]).affects(&["ns/w"]);
+        assert_eq!(found.commands(), ["kubectl describe pod -n ns w"]);
     }
     doctor(waiting().change("Node", not_ready())).needs(&[]);
     let of_host_local = doctor(waiting_for_host_local().with(created("18:00:00")));
     assert_eq!(of_host_local.area("pods"), "attention");
+    Diagnosed::of(&waiting(), &[]).needs(&["waits-unexplained"]);
 }
 
 #[test]
-fn a_pod_with_a_sandbox_may_pull_for_longer_than_events_last() {
-    doctor(with_address("18:00:05")).needs(&[]);
-    doctor(rebooted("19:00:00", "19:00:30")).needs(&[]);
-    let is_ready = condition("PodReadyToStartContainers", "True", "18:00:05");
-    doctor(waiting().with(is_ready)).needs(&[]);
+fn a_sandbox_error_is_a_problem_only_if_it_refers_to_the_network() {
+    let of_runtime = repeating(waiting(), FAILED, NO_RUNTIME);
+    doctor(of_runtime.clone())
+        .needs(&[])
+        .reports(&["waits-elsewhere"])
+        .mentions(&[NO_RUNTIME]);
+    doctor(repeating(of_runtime, "SandboxChanged", "")).needs(&[]);
+    for error in [
+        "failed to setup network for sandbox \"c1\": EOF",
+        "failed to create pod network sandbox k8s_w_ns: EOF",
+        "networkPlugin cni failed to set up pod \"w_ns\" network: EOF",
+    ] {
+        doctor(waiting().failing("w", error)).needs(&["sandbox-fails"]);
+    }
+}
+
+#[test]
+fn a_timeout_is_a_problem_only_if_it_repeats_without_a_new_address() {
+    let hanging = repeating(waiting(), FAILED, TIMEOUT);
+    doctor(hanging.clone()).needs(&["sandbox-fails"]);
+    // The runtime refuses the next attempt while the last one still hangs.
+    doctor(hanging.failing("w", "failed to reserve sandbox name")).needs(&["sandbox-fails"]);
+    let once = waiting().failing("w", TIMEOUT);
+    doctor(once.clone()).needs(&[]);
+    doctor(repeating(once, "SandboxChanged", "")).needs(&["sandbox-fails"]);
+    doctor(repeating(with_address("20:35:10"), FAILED, TIMEOUT)).needs(&[]);
+}
+
+#[test]
+fn the_note_about_an_unready_node_suggests_no_deletion() {
+    let reporting = json!({"status": {"conditions": [{"type": "Ready", "status": "False"}]}});
+    let found = doctor(roomy().change("Node", reporting));
+    found.needs(&[]).reports(&["node-not-ready"]);
+    assert_eq!(found.commands(), ["kubectl describe node a"]);
 }
 
 #[test]
 fn without_events_a_pod_with_an_old_address_stays_a_note() {
-    let found = Diagnosed::of(&rebooted("20:00:00", "18:00:05"), &[]);
+    let found = Diagnosed::of(&rebooted("18:00:05"), &[]);
     assert_eq!(found.item["verdict"], "incomplete");
     assert_eq!(found.problems()[0]["needsPerson"], false);
 }

@@ -3,7 +3,7 @@
 use fastrand::Rng;
 
 use super::faults::parts;
-use super::record::Outage;
+use super::record::{Delay, Outage};
 use super::world::{BLOCK_BITS, World};
 
 /// Adds an enabled pool inside an unclaimed part of another one. Its blocks are usually smaller.
@@ -28,8 +28,8 @@ pub fn crash_pods(world: &mut World, random: &mut Rng) {
     }
 }
 
-/// Keeps the network plugin of a node from setting up sandboxes, for so long that the Events about
-/// the failures expire. IPAM has free addresses all the time.
+/// Keeps the network plugin of a node from setting up sandboxes, without an error that refers to
+/// the plugin. IPAM has free addresses all the time.
 pub fn break_plugin(world: &mut World, random: &mut Rng) {
     let node = random.choice(&world.record.nodes).expect("a node");
     let node = node.name.clone();
@@ -48,5 +48,26 @@ pub fn break_plugin(world: &mut World, random: &mut Rng) {
     });
     world.record.has_events = true;
     world.settle();
+    world.settle();
+}
+
+/// Adds pods that wait for something other than their network, as far as they could get addresses.
+pub fn delay_pods(world: &mut World, random: &mut Rng) {
+    let unknown_reason = Delay::Event(format!("Reason{}", random.u16(..)));
+    for delay in [Delay::EventsExpired, unknown_reason, Delay::RuntimeError] {
+        let node = random
+            .choice(&world.record.nodes)
+            .expect("a node")
+            .name
+            .clone();
+        let mut undelayed = world.clone();
+        undelayed.record.delays.clear();
+        undelayed.add_pod(&node);
+        undelayed.settle();
+        if undelayed.record.waiting().is_empty() {
+            let name = world.add_pod(&node);
+            world.record.delays.insert(name, delay);
+        }
+    }
     world.settle();
 }

@@ -11,7 +11,7 @@ use ipam_objects::wire::{Wire, encode};
 use ipnet::IpNet;
 use serde_json::{Value, json};
 
-use super::record::{Controller, NAMESPACE, Node, Pod, Record, Service};
+use super::record::{Controller, Delay, NAMESPACE, Node, Pod, Record, Service};
 use super::world::{GROUP, World};
 use crate::support::shell::{name, run};
 
@@ -60,7 +60,7 @@ fn node(record: &Record, node: &Node) -> Value {
         "status": {"addresses": addresses, "conditions": [{"type": "Ready", "status": "True"}]}})
 }
 
-fn pod(record: &Record, pod: &Pod) -> Value {
+fn pod(pod: &Pod) -> Value {
     let mut object = json!({"apiVersion": "v1", "kind": "Pod",
         "metadata": {"namespace": NAMESPACE, "name": pod.name, "uid": format!("uid-{}", pod.name),
             "creationTimestamp": rfc3339(pod.created)},
@@ -74,15 +74,12 @@ fn pod(record: &Record, pod: &Pod) -> Value {
         object["metadata"]["ownerReferences"] =
             json!([{"apiVersion": version, "kind": kind, "name": name, "controller": true}]);
     }
-    let outage = record
-        .outage
-        .as_ref()
-        .filter(|_| pod.dead_sandbox.is_some());
-    let conditions = json!([
-        {"type": "PodScheduled", "status": "True", "lastTransitionTime": rfc3339(pod.created)},
-        {"type": "PodReadyToStartContainers",
-            "status": if pod.sandbox.is_some() { "True" } else { "False" },
-            "lastTransitionTime": rfc3339(outage.map_or(pod.created, |outage| outage.since))}]);
+    let is_ready = if pod.sandbox.is_some() {
+        "True"
+    } else {
+        "False"
+    };
+    let conditions = json!([{"type": "PodReadyToStartContainers", "status": is_ready}]);
     object["status"]["conditions"] = conditions.clone();
     let Some(sandbox) = pod.sandbox.as_ref().or(pod.dead_sandbox.as_ref()) else {
         return object;
@@ -110,31 +107,40 @@ fn pod(record: &Record, pod: &Pod) -> Value {
     object
 }
 
-/// Returns the Events that have not expired. The kubelet makes no new attempt to create a sandbox
-/// until the dead one is removed, so it repeats only `SandboxChanged`.
+/// Returns the reason and the message of the Event that the kubelet repeats for a pod, and since when.
+fn repeated_event<'a>(record: &'a Record, pod: &Pod) -> Option<(&'a str, &'a str, Time)> {
+    let failed = "FailedCreatePodSandBox";
+    if let Some(delay) = record.delays.get(&pod.name) {
+        return match delay {
+            Delay::EventsExpired => None,
+            Delay::Event(reason) => Some((reason, "still waiting", pod.created)),
+            Delay::RuntimeError => Some((failed, "failed to get sandbox image", pod.created)),
+        };
+    }
+    let outage = record.outage.as_ref()?;
+    if pod.node != outage.node || pod.sandbox.is_some() {
+        None
+    } else if pod.dead_sandbox.is_some() {
+        // The kubelet makes no new attempt until the dead sandbox is removed.
+        Some(("SandboxChanged", "", outage.since))
+    } else {
+        Some((failed, "desc = context deadline exceeded", outage.since))
+    }
+}
+
+/// Returns the Events that have not expired.
 fn events(world: &World) -> Vec<Value> {
-    let event = |name: &str, about: Value, reason: &str, since: Time, count: i64| {
+    let event = |kind: &str, name: &str, (reason, message, since): (&str, &str, Time)| {
         json!({"apiVersion": "v1", "kind": "Event",
             "metadata": {"namespace": NAMESPACE, "name": format!("{name}.1")},
-            "involvedObject": about, "reason": reason, "count": count,
+            "involvedObject": {"kind": kind, "namespace": NAMESPACE, "name": name},
+            "reason": reason, "message": message, "count": 1 + (world.now - since).num_minutes(),
             "firstTimestamp": rfc3339(since), "lastTimestamp": rfc3339(world.now)})
     };
-    let service = json!({"kind": "Service", "namespace": NAMESPACE, "name": "web"});
-    let mut events = vec![event("web", service, "Type", world.now, 1)];
-    let Some(outage) = &world.record.outage else {
-        return events;
-    };
+    let mut events = vec![event("Service", "web", ("Type", "", world.now))];
     for pod in &world.record.pods {
-        if pod.dead_sandbox.is_some() {
-            let about = json!({"kind": "Pod", "namespace": NAMESPACE, "name": pod.name});
-            let count = (world.now - outage.since).num_minutes();
-            events.push(event(
-                &pod.name,
-                about,
-                "SandboxChanged",
-                outage.since,
-                count,
-            ));
+        if let Some(repeated) = repeated_event(&world.record, pod) {
+            events.push(event("Pod", &pod.name, repeated));
         }
     }
     events
@@ -171,7 +177,7 @@ pub fn write(world: &World, path: &Path) {
     items.extend(rows::<AffinityKind>(world));
     items.extend(rows::<HandleKind>(world));
     items.extend(record.nodes.iter().map(|each| node(record, each)));
-    items.extend(record.pods.iter().map(|each| pod(record, each)));
+    items.extend(record.pods.iter().map(pod));
     if record.has_events {
         items.extend(events(world));
     }
@@ -195,8 +201,8 @@ pub fn write(world: &World, path: &Path) {
     std::fs::write(path, list.to_string()).expect("written");
 }
 
-/// Runs a command of `ipamctl` on a dump of the cluster, and returns its output and its notes.
-pub fn run_on_dump(world: &World, command: &[&str]) -> (String, String) {
+/// Runs a command of `ipamctl` on a dump of the cluster, and returns its output, notes and status.
+pub fn run_on_dump(world: &World, command: &[&str]) -> (String, String, Option<i32>) {
     let file = tempfile::NamedTempFile::new().expect("a file");
     write(world, file.path());
     let now = rfc3339(world.now);
@@ -204,13 +210,12 @@ pub fn run_on_dump(world: &World, command: &[&str]) -> (String, String) {
     if command[0] != "adopt" {
         args.extend(["--now", &now]);
     }
-    let (output, notes, _) = run(&args);
-    (output, notes)
+    run(&args)
 }
 
 /// Does the same, and returns the JSON, or else what the program has printed instead.
 pub fn ask(world: &World, command: &[&str]) -> Result<Value, String> {
-    let (output, notes) = run_on_dump(world, &[command, &["-o", "json"]].concat());
+    let (output, notes, _) = run_on_dump(world, &[command, &["-o", "json"]].concat());
     serde_json::from_str(&output).map_err(|_| format!("{output}{notes}"))
 }
 

@@ -153,7 +153,7 @@ fn restart_as_listed(world: &mut World, options: &[String]) -> Outcome {
 
 /// Returns the addresses that `release` accepts.
 fn leaks(world: &World) -> Vec<IpAddr> {
-    let (names, _) = run_on_dump(world, &["check", "--only", "leaked", "-o", "name"]);
+    let (names, ..) = run_on_dump(world, &["check", "--only", "leaked", "-o", "name"]);
     let names = names.lines().map(|name| name.trim_start_matches("ip/"));
     names.map(|ip| ip.parse().expect("an address")).collect()
 }

@@ -33,6 +33,16 @@ pub struct Pod {
     pub is_crashing: bool,
 }
 
+/// What the Events show of a wait that has nothing to do with the network.
+#[derive(Clone, Debug)]
+pub enum Delay {
+    EventsExpired,
+    /// An Event with this reason keeps repeating.
+    Event(String),
+    /// The container runtime cannot create the sandbox.
+    RuntimeError,
+}
+
 /// A failure of the network plugin on a node.
 #[derive(Clone, Debug)]
 pub struct Outage {
@@ -73,9 +83,11 @@ pub struct Record {
     /// Whether every node needs an IPv4 address for a VXLAN tunnel.
     pub has_overlay: bool,
     pub is_locked: bool,
-    /// Whether the dump has Events. Those about failed sandboxes have always expired.
+    /// Whether the dump has Events. Only an outage has Events about failed sandboxes.
     pub has_events: bool,
     pub outage: Option<Outage>,
+    /// Pods that wait for something other than their network, by name.
+    pub delays: BTreeMap<String, Delay>,
     pub nodes: Vec<Node>,
     pub pods: Vec<Pod>,
     pub services: Vec<Service>,

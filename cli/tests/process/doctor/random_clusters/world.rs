@@ -250,6 +250,9 @@ impl World {
         if self.record.is_locked || outage.is_some_and(|outage| outage.node == *node) {
             return false;
         }
+        if self.record.delays.contains_key(name) {
+            return false;
+        }
         self.serial += 1;
         let container = format!("{:064x}", self.serial);
         let Pod {

@@ -28,7 +28,9 @@ fn row(arg: &Arg) -> String {
         if !values.is_empty() {
             meaning += &format!(" Values: `{}`.", values.join("`, `"));
         }
-        if let [default] = arg.get_default_values() {
+        if let [default] = arg.get_default_values()
+            && !arg.is_hide_default_value_set()
+        {
             meaning += &format!(" Default: `{}`.", default.display());
         }
     }
