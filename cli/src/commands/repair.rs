@@ -43,10 +43,9 @@ pub struct RepairArgs {
     #[command(flatten)]
     pub given: Given,
 
-    /// Time between the two checks. Default: 15m, or 1m if the datastore is locked. Without a lock,
-    /// a wait below 15m requires --force.
-    #[arg(long, value_name = "DURATION", value_parser = duration)]
-    #[arg(default_value = "1m", hide_default_value = true)]
+    /// Time between the two checks. If the datastore is not locked, the command waits at least 15m,
+    /// unless you pass both a shorter time and --force.
+    #[arg(long, value_name = "DURATION", value_parser = duration, default_value = "1m")]
     pub wait: TimeDelta,
 
     /// Allow a --wait below 15m without a lock, and continue even if the operator's opt-outs are

@@ -226,8 +226,7 @@ async fn help_names_the_wait_with_and_without_a_lock() {
     let help = help.split_whitespace().collect::<Vec<_>>().join(" ");
     for statement in [
         format!("[default: {locked}m]"),
-        "The default applies only to a locked datastore".to_owned(),
-        format!("Without a lock, the default is {unlocked}m"),
+        format!("is not locked, the command waits at least {unlocked}m"),
     ] {
         assert!(help.contains(&statement), "{statement}: {help}");
     }

@@ -153,7 +153,8 @@ fn a_timeout_is_a_problem_only_if_it_repeats_without_a_new_address() {
 #[test]
 fn the_note_about_an_unready_node_suggests_no_deletion() {
     let reporting = json!({"status": {"conditions": [{"type": "Ready", "status": "False"}]}});
-    let found = doctor(roomy().change("Node", reporting));
+    let cluster = roomy().change("Node", created("18:00:00"));
+    let found = doctor(cluster.change("Node", reporting));
     found.needs(&[]).reports(&["node-not-ready"]);
     assert_eq!(found.commands(), ["kubectl describe node a"]);
 }

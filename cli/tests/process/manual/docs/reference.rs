@@ -28,9 +28,7 @@ fn row(arg: &Arg) -> String {
         if !values.is_empty() {
             meaning += &format!(" Values: `{}`.", values.join("`, `"));
         }
-        if let [default] = arg.get_default_values()
-            && !arg.is_hide_default_value_set()
-        {
+        if let [default] = arg.get_default_values() {
             meaning += &format!(" Default: `{}`.", default.display());
         }
     }
