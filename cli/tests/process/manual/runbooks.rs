@@ -470,7 +470,7 @@ async fn with_current_output(example: &Example, path: &str) -> String {
 
 /// Returns what `doctor` and `status` say of the operator in the situation of each alert.
 async fn operator_in_each_situation(example: &Example) -> String {
-    let doctor = r"ipamctl doctor -o wide | grep -E '^(Operator|Problem [0-9]+: .*operator)'";
+    let doctor = r"ipamctl doctor -o wide | grep -E '^(Operator|Problem [0-9]+: .*(operator|clock|Dependency))'";
     let status = r"ipamctl status | sed -n '/^REPLICA/,$p'";
     let alerts = SITUATIONS.map(|(alert, _)| alert);
     let mut made = String::new();
