@@ -28,6 +28,7 @@ mod simulation {
     mod foreign_objects;
     mod forms;
     mod invalid_input;
+    mod lost_allocation;
     mod partial_dumps;
     mod permits;
     mod plans;
