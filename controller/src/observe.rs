@@ -25,6 +25,7 @@ pub mod status;
 pub mod tenancy_log;
 mod transitions;
 pub mod usage;
+mod without_pool;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -41,7 +42,7 @@ use tokio::sync::mpsc;
 use crate::clocks::RealClocks;
 use crate::config::file::FollowedConfig;
 use crate::config::{EventSettings, OperatorConfig};
-use crate::execute::report::PassReport;
+use crate::execute::report::{Failure, PassReport};
 use crate::observe::census::Census;
 use crate::observe::conditions::{ConditionType, Conditions};
 use crate::observe::counters::ProcessMetrics;
@@ -308,6 +309,15 @@ impl Observer {
         self.send(now.steady);
     }
 
+    /// Logs and counts failures outside of a pass.
+    pub(crate) fn observe_failures(&mut self, failures: &[Failure]) {
+        log::failures(failures);
+        for failure in failures {
+            self.counters
+                .failure(failure.action, failure.class, &failure.text);
+        }
+    }
+
     /// Computes the gauges of the cluster, and reports the states that begin.
     fn count_cluster(&mut self, state: &StateSnapshot<'_>) {
         let gauges = state.gauges().with_departed_of(&mut self.census);
@@ -341,7 +351,6 @@ impl Observer {
     }
 
     fn set_active(&mut self, active: bool) {
-        self.counters.was_active |= active;
         if self.was_active.is_some_and(|before| before != active) {
             self.events.clear();
             if active && let Some(closed) = &mut self.closed {

@@ -6,6 +6,7 @@
 //! [rate limit](rate). [`history`] is the part of it that the next leader inherits. [`policy`] and
 //! [`opt_outs`] are the rules that a plan must respect.
 
+pub(crate) mod background_read;
 pub(crate) mod backlog;
 pub mod brake;
 pub mod conflicts;
@@ -17,6 +18,7 @@ pub(crate) mod outstanding;
 pub mod policy;
 pub mod rate;
 pub mod sources;
+pub(crate) mod strangers;
 pub(crate) mod tally;
 pub mod unallocated;
 pub mod view;

@@ -42,6 +42,8 @@ pub use self::read::AuditSnapshot;
 pub use self::scope::{IpamScope, OtherIpam};
 pub use self::unclear::MissingKinds;
 #[doc(hidden)]
+pub use self::used::has_not_started;
+#[doc(hidden)]
 pub use self::users::{AddressUser, AddressUsers};
 use crate::block::released_ahead;
 use crate::capacity::Capacity;

@@ -62,7 +62,7 @@ series! {
         "Attributes of an IP pool. The value is always 1.";
     POOL_ALLOCATABLE "ipam_ippool_allocatable" Gauge Active ["ippool"]
         "1 if nodes can claim new blocks in the pool, 0 if the pool is disabled, being deleted or \
-         masked by a larger pool.";
+         masked by an overlapping pool.";
     POOL_AVAILABLE "ipam_ippool_available" Gauge Active ["ippool"]
         "Number of addresses in the pool that are not allocated, in cooldown or reserved.";
     POOL_CLAIMED_AVAILABLE "ipam_ippool_claimed_available" Gauge Active ["ippool"]
@@ -104,39 +104,42 @@ series! {
     NODE_ROOM "ipam_node_room" Gauge Active ["node", "ip_version", "limit"]
         "Number of addresses that a node can still get. Only exported for nodes that are running \
          out, and limited to the 100 lowest values.";
+    PODS_WITHOUT_POOL "ipam_pods_without_pool" Gauge Active ["ip_version"]
+        "Number of pods that are over a minute old and have no address, if no node has a pool for \
+         this IP version. Otherwise 0. Only exported for IP versions that pods need.";
     FINDINGS "ipam_findings" Gauge Active ["kind", "severity"]
-        "Number of inconsistencies, by kind and severity. `used-twice`, `used-by-other` and \
-         `node-address-used` are updated continuously. Other kinds are updated by each \
-         consistency check.";
+        "Number of inconsistencies, by kind and severity. `used-twice`, `used-by-other`, \
+         `node-address-used` and `tunnel-duplicate` are updated continuously. Other kinds are \
+         updated by each consistency check.";
     LAST_AUDIT "ipam_findings_last_audit_timestamp_seconds" Gauge Active []
         "Unix time at which the last consistency check finished.";
     USED_UNALLOCATED "ipam_used_unallocated" Gauge Active ["ippool"]
         "Number of addresses in the pool that pods or tunnels use without an allocation.";
-    RECLAIMED "ipam_gc_reclamations_total" Counter EverActive ["ippool", "reason"]
+    RECLAIMED "ipam_gc_reclamations_total" Counter Always ["ippool", "reason"]
         "Number of leaked addresses released by the operator.";
-    REFUSALS "ipam_gc_refusals_total" Counter EverActive ["reason"]
+    REFUSALS "ipam_gc_refusals_total" Counter Always ["reason"]
         "Number of planned releases that were cancelled, for example because the address was in \
          use, by reason.";
-    FAILURES "ipam_gc_failures_total" Counter EverActive ["action", "class"]
-        "Number of failed releases, repairs, adoptions and consistency checks, by action and \
-         error class.";
-    COLLECTED "ipam_gc_cold_collected_total" Counter EverActive ["ippool"]
+    FAILURES "ipam_gc_failures_total" Counter Always ["action", "class"]
+        "Number of failed releases, repairs, adoptions, confirmations and consistency checks, by \
+         action and error class.";
+    COLLECTED "ipam_gc_cold_collected_total" Counter Always ["ippool"]
         "Number of addresses freed after their cooldown.";
-    FREED "ipam_gc_blocks_freed_total" Counter EverActive ["ippool"]
+    FREED "ipam_gc_blocks_freed_total" Counter Always ["ippool"]
         "Number of empty blocks released by the operator.";
-    CLEANED "ipam_gc_nodes_cleaned_total" Counter EverActive []
+    CLEANED "ipam_gc_nodes_cleaned_total" Counter Always []
         "Number of deleted nodes whose addresses and blocks have all been released.";
-    REPAIRS "ipam_gc_repairs_total" Counter EverActive ["kind"]
+    REPAIRS "ipam_gc_repairs_total" Counter Always ["kind"]
         "Number of repaired handles and affinities by kind of finding.";
-    ADOPTED "ipam_gc_adoptions_total" Counter EverActive []
+    ADOPTED "ipam_gc_adoptions_total" Counter Always []
         "Number of missing allocations that the operator has restored.";
-    AUDIT_DECISIONS "ipam_gc_audit_decisions_total" Counter EverActive []
+    AUDIT_DECISIONS "ipam_gc_audit_decisions_total" Counter Always []
         "Number of addresses that the operator selected for release in audit mode. Each \
          allocation is counted once.";
-    AUDIT_RELEASED "ipam_gc_audit_released_elsewhere_total" Counter EverActive []
+    AUDIT_RELEASED "ipam_gc_audit_released_elsewhere_total" Counter Always []
         "Number of addresses selected for release in audit mode that another component later \
          released.";
-    AUDIT_CONTRADICTED "ipam_gc_audit_contradicted_total" Counter EverActive []
+    AUDIT_CONTRADICTED "ipam_gc_audit_contradicted_total" Counter Always []
         "Number of addresses selected for release in audit mode that a pod or node later reported \
          using under the same allocation.";
     BUILD "ipam_operator_build_info" Gauge Always ["version", "revision"]

@@ -22,10 +22,13 @@ pub enum ActionKind {
     ReleaseHost,
     /// Repairs a handle or an affinity.
     Repair,
-    /// Audits blocks, handles and affinities.
+    /// Runs the consistency check, which has nothing to do with audit mode.
     Audit,
-    /// Confirms addresses that are in use without an allocation, and records them again.
+    /// Allocates addresses that are in use without an allocation.
     Adopt,
+    /// Reads objects again, to confirm an unallocated address, a conflict, or that a decision of audit
+    /// mode was wrong.
+    Confirm,
 }
 
 impl ActionKind {
@@ -38,7 +41,7 @@ impl ActionKind {
     ];
 
     /// All kinds.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::ReleaseAddress,
         Self::CollectCold,
         Self::ReleaseBlock,
@@ -46,7 +49,13 @@ impl ActionKind {
         Self::Repair,
         Self::Audit,
         Self::Adopt,
+        Self::Confirm,
     ];
+
+    /// Returns whether actions of this kind change the cluster.
+    pub fn writes(self) -> bool {
+        !matches!(self, Self::Audit | Self::Confirm)
+    }
 
     /// Returns the name of the kind.
     pub fn as_str(self) -> &'static str {
@@ -58,6 +67,7 @@ impl ActionKind {
             Self::Repair => "repair",
             Self::Audit => "audit",
             Self::Adopt => "adopt",
+            Self::Confirm => "confirm",
         }
     }
 

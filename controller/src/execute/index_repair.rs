@@ -49,6 +49,8 @@ pub struct IndexRepair {
     pub at: Option<Time>,
     /// Whether the configuration has switched audits off.
     pub(crate) is_off: bool,
+    /// Whether the last attempt to read the objects has failed.
+    pub(crate) has_failed: bool,
     /// Monotonic time at which the next audit is due; `None` means at once.
     next: Option<Time>,
     /// Whether the next audit is a retry, which must not be early.
@@ -85,23 +87,24 @@ impl IndexRepair {
         matches!(row, Some(SubjectRow::Handle(..))) && self.has(finding)
     }
 
-    /// Removes the conflicts at the addresses for which `is_kept` is false.
-    pub(crate) fn retain_conflicts(&mut self, is_kept: impl Fn(IpAddr) -> bool) {
-        self.findings
-            .retain(|finding, _| address_of(finding).is_none_or(&is_kept));
+    /// Returns the conflicts at the addresses for which `is_wanted` is true.
+    pub(crate) fn conflicts(&self, is_wanted: impl Fn(IpAddr) -> bool) -> Vec<AnyFinding> {
+        self.findings()
+            .filter(|finding| address_of(finding).is_some_and(&is_wanted))
+            .cloned()
+            .collect()
     }
 
-    /// Replaces the conflicts at some addresses by those among `found`. Returns the new ones.
+    /// Replaces all conflicts by those among `found`. Returns the new ones.
     pub(crate) fn replace_conflicts(
         &mut self,
-        ips: &BTreeSet<IpAddr>,
         mut found: Vec<AnyFinding>,
         now: Time,
     ) -> Vec<AnyFinding> {
         found.retain(|finding| address_of(finding).is_some());
-        let new = found.iter().filter(|f| !self.has(f));
-        let new = new.cloned().collect();
-        self.retain_conflicts(|ip| !ips.contains(&ip));
+        let new = found.iter().filter(|f| !self.has(f)).cloned().collect();
+        self.findings
+            .retain(|finding, _| address_of(finding).is_none());
         self.findings.extend(found.into_iter().map(|f| (f, now)));
         new
     }
@@ -168,6 +171,7 @@ impl IndexRepair {
             .map(|(since, f)| (f, since))
             .collect();
         self.at = Some(now.wall);
+        self.has_failed = false;
         self.findings
             .keys()
             .map(|f| f.kind)

@@ -1,6 +1,7 @@
 //! The result of a pass.
 
 use ipam::ErrorClass;
+use ipam::error::chain;
 use ipam_accounting::Time;
 
 use crate::execute::event::{ActionEvent, ActionKind};
@@ -17,6 +18,21 @@ pub struct Failure {
     pub class: ErrorClass,
     /// Description of the action and of the error.
     pub text: String,
+}
+
+impl Failure {
+    /// Creates the failure of a read that was to confirm `what`.
+    pub(crate) fn unconfirmed(
+        what: &str,
+        class: ErrorClass,
+        error: &dyn std::error::Error,
+    ) -> Self {
+        Self {
+            action: ActionKind::Confirm,
+            class,
+            text: format!("cannot confirm {what}: {}", chain(error)),
+        }
+    }
 }
 
 /// The result of a pass.

@@ -14,6 +14,7 @@ use crate::execute::report::Failure;
 use crate::observe::events::{self, EventReason, Regarding};
 use crate::observe::log;
 use crate::state::view::View;
+use crate::threads::ThreadError;
 
 impl Observer {
     /// Reports addresses that a second read has confirmed for the first time.
@@ -86,28 +87,16 @@ impl Observer {
             let reason = EventReason::AddressAdopted;
             self.events.say(regarding, reason, false, text);
         }
-        self.adoptions_failed(&failures);
+        self.observe_failures(&failures);
     }
 
-    /// Reports a second read or an adoption that failed as a whole.
-    pub(crate) fn observe_failed_adoption(
-        &mut self,
-        class: ErrorClass,
-        error: &dyn std::error::Error,
-    ) {
-        self.adoptions_failed(&[Failure {
+    /// Reports that the thread of adoptions has not started or has panicked.
+    pub(crate) fn observe_failed_adoption(&mut self, error: &ThreadError) {
+        self.observe_failures(&[Failure {
             action: ActionKind::Adopt,
-            class,
+            class: ErrorClass::Unavailable,
             text: chain(error),
         }]);
-    }
-
-    fn adoptions_failed(&mut self, failures: &[Failure]) {
-        log::failures(failures);
-        for failure in failures {
-            self.counters
-                .failure(failure.action, failure.class, &failure.text);
-        }
     }
 }
 

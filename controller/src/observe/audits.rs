@@ -21,7 +21,6 @@ impl Observer {
     /// Reports a finished audit. Each kind of finding in `new` is logged with its number of
     /// findings and some examples.
     pub fn observe_audit(&mut self, index_repair: &IndexRepair, new: &BTreeSet<AnyFindingKind>) {
-        self.counters.forbidden.remove(&ActionKind::Audit);
         // The next pass publishes all findings, and not only the conflicts.
         self.counted = None;
         for kind in new.iter().copied() {
@@ -119,14 +118,10 @@ impl Observer {
             }
         });
         let failures: Vec<Failure> = failures.collect();
-        log::failures(&failures);
         if !repairs.done.is_empty() {
             self.counters.forbidden.remove(&ActionKind::Repair);
         }
-        for failure in &failures {
-            self.counters
-                .failure(failure.action, failure.class, &failure.text);
-        }
+        self.observe_failures(&failures);
         for f in &repairs.done {
             tracing::info!(
                 action = ActionKind::Repair.as_str(),
@@ -168,7 +163,7 @@ pub(super) fn conflicts(state: &StateSnapshot<'_>) -> Samples {
     let index_repair = state.index_repair;
     let watched = &state.view.conflicts;
     let is_checked = if index_repair.at.is_some() {
-        !watched.has_unreadable()
+        !watched.read.is_failing()
     } else {
         // With audits, all kinds of findings appear together after the first one.
         index_repair.is_off && watched.is_checked()

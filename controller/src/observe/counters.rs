@@ -53,22 +53,12 @@ pub struct ProcessMetrics {
     pub durations: BTreeMap<&'static str, Durations>,
     /// Time at which the last pass without failures ended, by the wall clock.
     pub last_ok: Option<Time>,
-    /// Last request of each kind of action that was refused for lack of permissions, until an action
-    /// of this kind succeeds.
+    /// Last request of each kind of writing action that was refused for lack of permissions, until
+    /// an action of this kind succeeds.
     pub forbidden: BTreeMap<ActionKind, String>,
-    /// Whether this process has ever been the leader.
-    pub was_active: bool,
 }
 
 impl ProcessMetrics {
-    /// Creates the metrics of a process that is the leader.
-    pub fn of_leader() -> Self {
-        Self {
-            was_active: true,
-            ..Self::default()
-        }
-    }
-
     /// Records the results of a pass.
     pub fn pass(&mut self, done: &PassReport, wall: Time) {
         let result = if done.not_ready.is_some() {
@@ -103,7 +93,7 @@ impl ProcessMetrics {
     /// Counts a failure.
     pub fn failure(&mut self, action: ActionKind, class: ErrorClass, text: &str) {
         *self.failures.entry((action, class)).or_default() += 1;
-        if class == ErrorClass::Forbidden {
+        if class == ErrorClass::Forbidden && action.writes() {
             self.forbidden.insert(action, text.into());
         }
     }
@@ -136,9 +126,7 @@ impl ProcessMetrics {
         if active && let Some(at) = self.last_ok {
             out.set(&series::LAST_PASS, &[], at.timestamp() as f64);
         }
-        if self.was_active {
-            self.count_actions(totals, &mut out);
-        }
+        self.count_actions(totals, &mut out);
         out
     }
 

@@ -21,6 +21,7 @@ use crate::observe::status::PassSummary;
 use crate::state::brake::BrakeState;
 use crate::state::opt_outs::ActiveOptOuts;
 use crate::state::policy::Mode;
+use crate::state::strangers::is_allocated;
 use crate::state::view::{Gate, NotReady, View};
 
 /// The state of the operator, and what [`Facts`] borrows beside it.
@@ -61,7 +62,7 @@ impl<'a> Known<'a> {
             operator: OperatorPresence::Present(operator_state(state, report)),
             findings: findings(state),
             reviewed: view.unallocated.confirmed().cloned().collect(),
-            gaps: gaps(view),
+            gaps: gaps(view).into_iter().chain(failed_reads(state)).collect(),
             capacity: view.survey(state.now.wall).map(Survey::into_capacity),
         }
     }
@@ -147,19 +148,56 @@ fn gaps(view: &View) -> Vec<Gap> {
     add(missing.pools, "pools", &[Pools, Nodes]);
     add(missing.handles, "handles", &[Conflicts]);
     add(missing.affinities, "block affinities", &[Conflicts]);
-    if view.conflicts.has_unreadable() {
-        let why = "a possible conflict cannot be confirmed, because its objects cannot be read";
-        gaps.push(Gap::new(Conflicts, why.to_owned()));
+    gaps
+}
+
+/// Returns the areas whose state is uncertain, because a read has failed.
+fn failed_reads(state: &StateSnapshot<'_>) -> Vec<Gap> {
+    let unconfirmed = |area, what: &str| {
+        let why = format!("{what} cannot be confirmed, because its objects cannot be read");
+        Gap::new(area, why)
+    };
+    let mut gaps = Vec::new();
+    if state.view.conflicts.read.is_failing() {
+        gaps.push(unconfirmed(Area::Conflicts, "a possible conflict"));
+    }
+    if state.view.unallocated.read.is_failing() {
+        gaps.push(unconfirmed(Area::Conflicts, "an unallocated address"));
+    }
+    if state.ledger.decisions.read.is_failing() {
+        gaps.push(unconfirmed(Area::Leaks, "a decision of audit mode"));
+    }
+    if state.index_repair.has_failed {
+        gaps.push(Gap::new(
+            Area::Conflicts,
+            "the last consistency check failed",
+        ));
     }
     gaps
 }
 
-/// Returns the findings of the last audit, and the unallocated addresses that were confirmed since.
+/// Returns the findings of the last audit, with the current unallocated addresses and conflicts.
 fn findings(state: &StateSnapshot<'_>) -> Option<Vec<AnyFinding>> {
     let audit = state.index_repair;
-    let mut all = Vec::from_iter(audit.findings().cloned());
-    let audited = BTreeSet::from_iter(audit.findings().map(|f| (f.kind, &f.object)));
+    let cache = &state.view.cache;
     let kind = AnyFindingKind::Basic(FindingKind::UsedUnallocated);
+    // Such a finding would hide a conflict at its address, which counts as its symptom.
+    let is_outdated = |finding: &AnyFinding| {
+        finding.kind == kind
+            && finding
+                .object
+                .name
+                .parse()
+                .is_ok_and(|ip| is_allocated(cache, ip))
+    };
+    let mut all: Vec<_> = audit
+        .findings()
+        .filter(|f| !is_outdated(f))
+        .cloned()
+        .collect();
+    // An address may have changed hands since the last review.
+    state.view.strangers.keep_conflicts(&mut all, cache);
+    let audited = BTreeSet::from_iter(audit.findings().map(|f| (f.kind, &f.object)));
     for case in state.view.unallocated.confirmed() {
         let object = ObjectName::of_address(case.ip);
         if !audited.contains(&(kind, &object)) {

@@ -48,10 +48,9 @@ impl Observer {
             out.extend(adoptions::samples(state.view));
             out.extend(audits::conflicts(state));
         }
-        if self.counters.was_active {
-            out.extend(decisions::samples(state.ledger.decisions.counts));
-            init_pool_counters(state.view, &mut out);
-        }
+        // A standby exports the counters too, because Prometheus ignores the first value of each.
+        out.extend(decisions::samples(state.ledger.decisions.counts));
+        init_pool_counters(state.view, &mut out);
         out.extend(self.counters.samples(&self.totals, active));
         out.extend(source.samples());
         out.set(&series::BUILD, &build_labels(), 1.0);

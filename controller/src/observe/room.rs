@@ -17,6 +17,7 @@ use ipam_metrics::further as series;
 
 use crate::observe::events::{EventAggregator, EventReason, Regarding};
 use crate::observe::snapshot::StateSnapshot;
+use crate::observe::without_pool::PoolCoverage;
 
 /// Maximum number of rooms that have a series and events of their own: when a pool fills up, all
 /// nodes are low at once.
@@ -81,6 +82,8 @@ pub struct Rooms<'a> {
     short: BTreeMap<String, ShortNodes>,
     /// Room of a further node, by each pool that nodes use.
     of_new_node: BTreeMap<String, u128>,
+    /// Number of stuck pods that need a family for which no node has a pool.
+    without_pool: BTreeMap<Family, u64>,
 }
 
 impl<'a> Rooms<'a> {
@@ -89,17 +92,22 @@ impl<'a> Rooms<'a> {
     pub fn count(state: &StateSnapshot<'a>) -> Option<Self> {
         let view = state.view;
         let cache = &state.view.cache;
-        let now = state.policy.server_time(state.now);
-        let mut survey = view.survey(now.unwrap_or(state.now.wall))?;
+        let now = state
+            .policy
+            .server_time(state.now)
+            .unwrap_or(state.now.wall);
+        let mut survey = view.survey(now)?;
         let scope = view.scope();
         let demand = Demand::of(cache, &scope, &Vec::from_iter(view.pools().cloned()));
         let threshold = u128::from(state.low_room);
         let namespace = NamespaceRequest::default();
         let mut tight = Vec::new();
         let mut node_types = BTreeSet::new();
+        let mut coverage = PoolCoverage::default();
         for id in cache.live_nodes() {
             let windows = cache.node_facts(id).is_some_and(|facts| facts.host.windows);
             for (family, room) in demand.rooms(&mut survey, id, &namespace) {
+                coverage.add(id, family, &room);
                 node_types.insert(NodeType {
                     pools: room.pools.clone(),
                     family,
@@ -124,6 +132,7 @@ impl<'a> Rooms<'a> {
         Some(Self {
             short: short_by_pool(&tight),
             of_new_node: room_of_new_node(&mut survey, &pools, node_types),
+            without_pool: coverage.stuck_pods(cache, demand.families(), now),
             tight,
             pools,
         })
@@ -151,6 +160,10 @@ impl<'a> Rooms<'a> {
         }
         for (pool, room) in &self.of_new_node {
             out.set(&series::POOL_NEW_NODE, &[pool], *room as f64);
+        }
+        for (family, pods) in &self.without_pool {
+            let version = family.number().to_string();
+            out.count(&series::PODS_WITHOUT_POOL, &[&version], *pods);
         }
         for t in self.named() {
             let version = t.family.number().to_string();

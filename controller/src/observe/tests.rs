@@ -464,7 +464,7 @@ fn a_missing_permission_is_reported_until_the_same_action_succeeds() {
 #[test]
 fn passes_refusals_and_failures_are_counted_by_reason() {
     let now = SystemClock.now();
-    let mut metrics = ProcessMetrics::of_leader();
+    let mut metrics = ProcessMetrics::default();
     let failure = Failure {
         action: ActionKind::ReleaseBlock,
         class: ErrorClass::Conflict,

@@ -4,13 +4,14 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use chrono::TimeDelta;
-use ipam::{Datastore, ErrorClass, StoreError, SystemClock};
+use ipam::{Datastore, StoreError, SystemClock};
 use ipam_accounting::Time;
 use ipam_inspect::adoption;
 use ipam_inspect::adoption::{Case, Report, Survey, Users};
 use ipam_inspect::client::like_calico;
 
 use crate::execute::cancellation::Cancellation;
+use crate::execute::report::Failure;
 use crate::observe::Observer;
 use crate::operator::Operator;
 use crate::operator::context::RunContext;
@@ -100,7 +101,7 @@ impl Operator {
             .retain(|case| case.is_unprotected() || case.is_in_doubt());
         let kept: BTreeSet<IpAddr> = addresses(&survey.cases).collect();
         let harmless = due.into_iter().filter(|ip| !kept.contains(ip));
-        self.view.unallocated.dismiss(harmless);
+        self.dismiss(harmless);
         let is_due = !survey.cases.is_empty() || (finishes && survey.has_work());
         is_due.then_some(survey)
     }
@@ -115,14 +116,40 @@ impl Operator {
     ) -> Option<DueAdoption> {
         let new = self.view.unallocated.record(read, &confirmed.cases);
         observer.observe_unallocated(&new);
+        self.record_strangers(read, &confirmed.cases);
         self.dismiss_foreign(read);
-        if !self.may_adopt() || !confirmed.has_work() {
+        if !self.may_adopt() {
             return None;
         }
-        Some(DueAdoption {
+        let mut settled = confirmed.clone();
+        settled
+            .cases
+            .retain(|case| self.view.unallocated.is_adoptable(case.ip));
+        settled.has_work().then(|| DueAdoption {
             survey: self.survey(self.view.unallocated.suspects()),
-            wanted: addresses(&confirmed.cases).collect(),
+            wanted: addresses(&settled.cases).collect(),
         })
+    }
+
+    /// Records who really uses the addresses `read`. Some may have been allocated during the read.
+    fn record_strangers(&mut self, read: &[IpAddr], cases: &[Case]) {
+        let view = &mut self.view;
+        for ip in read {
+            view.strangers.refute(*ip);
+        }
+        for case in cases {
+            if case.is_unprotected() || case.holder.is_some() {
+                view.strangers.confirm(case.ip, &case.pods(), &view.cache);
+            }
+        }
+    }
+
+    /// Stops following addresses that need no allocation.
+    fn dismiss(&mut self, ips: impl Iterator<Item = IpAddr>) {
+        for ip in ips {
+            self.view.unallocated.dismiss(ip);
+            self.view.strangers.dismiss(ip);
+        }
     }
 
     /// Stops following the addresses on foreign nodes that a read has not shown to be Calico's.
@@ -135,8 +162,10 @@ impl Operator {
             return;
         }
         let mut survey = self.survey(unconfirmed.into_iter());
-        survey.cases.retain(|case| !case.is_unprotected());
-        self.view.unallocated.dismiss(addresses(&survey.cases));
+        survey
+            .cases
+            .retain(|case| case.holder.is_none() && !case.is_unprotected());
+        self.dismiss(addresses(&survey.cases));
     }
 
     /// Ends an adoption that is no longer permitted. The next one completes what it has begun.
@@ -183,8 +212,9 @@ impl Operator {
     ) {
         self.adoption.thread = None;
         self.adoption.is_writing = false;
+        let now = context.clocks.both().steady;
         if may_leave_blocks_unfinished(&step) {
-            self.adoption.finish_at = Some(context.clocks.both().steady + RETRY);
+            self.adoption.finish_at = Some(now + RETRY);
         }
         let observer = &mut context.observer;
         match step {
@@ -195,9 +225,17 @@ impl Operator {
                 }
             }
             Ok(AdoptionStep::Adopted(Ok(report))) => observer.observe_adoptions(&report),
-            Ok(AdoptionStep::Read(_, Err(e))) => observer.observe_failed_adoption(e.class(), &e),
-            Ok(AdoptionStep::Adopted(Err(e))) => observer.observe_failed_adoption(e.class(), &e),
-            Err(e) => observer.observe_failed_adoption(ErrorClass::Unavailable, &e),
+            Ok(AdoptionStep::Read(read, Err(e))) => {
+                self.view.unallocated.read.fail(read, now);
+                let failure = Failure::unconfirmed("unallocated addresses", e.class(), &e);
+                observer.observe_failures(&[failure]);
+            }
+            // An adoption fails as a whole only in the reads before its first write.
+            Ok(AdoptionStep::Adopted(Err(e))) => {
+                let failure = Failure::unconfirmed("the addresses to adopt", e.class(), &e);
+                observer.observe_failures(&[failure]);
+            }
+            Err(e) => observer.observe_failed_adoption(&e),
         }
     }
 
@@ -229,10 +267,7 @@ impl Operator {
     ) {
         match threads::spawn_on_runtime("adoption", move || step) {
             Ok(thread) => self.adoption.thread = Some(thread),
-            Err(e) => {
-                let class = ErrorClass::Unavailable;
-                context.observer.observe_failed_adoption(class, &e);
-            }
+            Err(e) => context.observer.observe_failed_adoption(&e),
         }
     }
 }

@@ -51,6 +51,7 @@ impl Operator {
         self.view.hints = hints;
         self.awaits_hints = false;
         self.audit_backoff = None;
+        self.index_repair.has_failed = false;
         let (interval, mode) = (self.config.audit_interval, self.config.index_repair);
         if mode == IndexRepairMode::Off {
             self.index_repair

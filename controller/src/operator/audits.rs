@@ -149,6 +149,7 @@ impl Operator {
             }
             Err((class, error)) => {
                 context.observer.observe_failed_audit(class, &error);
+                self.index_repair.has_failed = true;
                 let delay = self.retry_delay(class);
                 self.index_repair.postpone(now.steady + delay);
             }
@@ -197,11 +198,14 @@ impl Operator {
     fn observe_findings(&mut self, mut found: Vec<AnyFinding>, now: Now, observer: &mut Observer) {
         // A conflict that began while the audit ran must not vanish until its next read.
         if self.view.is_trusted() {
-            self.end_conflicts(Vec::new());
+            self.end_conflicts(Vec::new(), now.steady);
         }
         let audited: BTreeSet<IpAddr> = found.iter().filter_map(address_of).collect();
-        let is_missed = |f: &&AnyFinding| address_of(f).is_some_and(|ip| !audited.contains(&ip));
-        found.extend(self.index_repair.findings().filter(is_missed).cloned());
+        let view = &mut self.view;
+        view.strangers
+            .confirm_findings(&found, &view.cache, now.steady);
+        found.extend(self.index_repair.conflicts(|ip| !audited.contains(&ip)));
+        view.strangers.keep_conflicts(&mut found, &view.cache);
         let mut conflicts: Vec<AnyFinding> = found
             .iter()
             .filter(|f| address_of(f).is_some() && !self.index_repair.has(f))

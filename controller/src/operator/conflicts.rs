@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use chrono::TimeDelta;
 use ipam::audit::AnyFinding;
-use ipam::error::chain;
 use ipam::{ErrorClass, StoreError};
 use ipam_accounting::Time;
 use ipam_client::KubeStore;
@@ -17,19 +16,18 @@ use ipam_inspect::adoption::{FindingReview, MAX_READ_BY_NAME, SETTLED};
 use ipam_inspect::confirm::Suspects;
 use tokio::time::timeout;
 
+use crate::execute::report::Failure;
 use crate::observe::Observer;
 use crate::operator::Operator;
 use crate::operator::audits::confirm_findings;
 use crate::operator::context::RunContext;
 use crate::state::conflicts::{ConflictsByAddress, address_of};
 use crate::state::sources::UpdateSource;
+use crate::state::strangers::is_allocated;
 use crate::threads::{self, OwnThread, ThreadError};
 
 /// Shortest time between two reviews. Each starts at most one batch, which limits the requests.
 const REVIEW_INTERVAL: TimeDelta = TimeDelta::seconds(2);
-
-/// Pause after a batch that could not be read.
-const RETRY: TimeDelta = TimeDelta::seconds(15);
 
 /// Deadline for reading the objects of a batch.
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
@@ -40,11 +38,11 @@ const MAX_ADDRESSES: usize = MAX_READ_BY_NAME / 2;
 /// Why the objects of a batch were not read.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ReadError {
-    #[error("cannot confirm address conflicts")]
+    #[error(transparent)]
     Store(#[from] StoreError),
-    #[error("cannot confirm address conflicts: no answer within {} s", READ_TIMEOUT.as_secs())]
+    #[error("no answer within {} s", READ_TIMEOUT.as_secs())]
     Timeout,
-    #[error("cannot confirm address conflicts")]
+    #[error(transparent)]
     Thread(#[from] ThreadError),
 }
 
@@ -76,26 +74,41 @@ fn first_batch(due: Vec<IpAddr>, mut shown: ConflictsByAddress) -> ConflictsByAd
 }
 
 impl Operator {
-    /// Ends the conflicts that the cache no longer shows, and returns the next batch to confirm.
+    /// Ends the conflicts whose cause has ended, and returns the next batch to confirm.
     pub fn due_conflicts(&mut self, now: Time) -> ConflictsByAddress {
         if !self.view.is_trusted() {
             return ConflictsByAddress::new();
         }
-        let settled = self.view.conflicts.review(&self.view.cache, now);
-        let shown = self.end_conflicts(settled);
-        let due = self.view.conflicts.due(&shown, now);
+        let view = &mut self.view;
+        let settled = view.conflicts.review(&view.cache, &mut view.strangers, now);
+        let shown = self.end_conflicts(settled, now);
+        let due = self.view.conflicts.due(&shown, &self.view.strangers, now);
         first_batch(due, shown)
     }
 
-    /// Ends the conflicts that the cache no longer shows. Returns what the cache shows about the
-    /// addresses of the remaining conflicts, and about `others`.
-    pub(super) fn end_conflicts(&mut self, others: Vec<IpAddr>) -> ConflictsByAddress {
+    /// Ends the conflicts that the cache no longer shows, unless their stranger is still there. Returns
+    /// what the cache shows about the addresses of the remaining conflicts, and about `others`.
+    pub(super) fn end_conflicts(&mut self, others: Vec<IpAddr>, now: Time) -> ConflictsByAddress {
         let known = self.index_repair.findings().filter_map(address_of);
         let ips: BTreeSet<IpAddr> = known.chain(others).collect();
         let shown = self.view.conflicts_at(&ips);
-        self.index_repair
-            .retain_conflicts(|ip| shown.contains_key(&ip));
+        for ip in ips {
+            // The rules accept its users, for example because another IPAM serves them.
+            if !shown.contains_key(&ip) && is_allocated(&self.view.cache, ip) {
+                self.view.strangers.dismiss(ip);
+            }
+        }
+        let remaining = self.index_repair.conflicts(|ip| shown.contains_key(&ip));
+        self.set_conflicts(remaining, now);
         shown
+    }
+
+    /// Replaces the conflicts by these and those of the confirmed strangers. Returns the new ones.
+    fn set_conflicts(&mut self, mut conflicts: Vec<AnyFinding>, now: Time) -> Vec<AnyFinding> {
+        self.view
+            .strangers
+            .keep_conflicts(&mut conflicts, &self.view.cache);
+        self.index_repair.replace_conflicts(conflicts, now)
     }
 
     /// Records and reports that a read of the objects of `batch` has confirmed these findings.
@@ -106,8 +119,18 @@ impl Operator {
         now: Time,
         observer: &mut Observer,
     ) {
-        let ips = batch.keys().copied().collect();
-        let new = self.index_repair.replace_conflicts(&ips, confirmed, now);
+        let view = &mut self.view;
+        for (ip, shown) in view.conflicts_at(&batch.keys().copied().collect()) {
+            // Otherwise, the read may have dropped a finding only because the second user has left.
+            if batch.get(&ip) == Some(&shown) && is_allocated(&view.cache, ip) {
+                view.strangers.refute(ip);
+            }
+        }
+        view.strangers
+            .confirm_findings(&confirmed, &view.cache, now);
+        let mut conflicts = self.index_repair.conflicts(|ip| !batch.contains_key(&ip));
+        conflicts.extend(confirmed);
+        let new = self.set_conflicts(conflicts, now);
         self.view.conflicts.record_read(batch, now);
         observer.observe_conflicts(&new);
     }
@@ -190,9 +213,9 @@ impl Operator {
                     ReadError::Store(e) => e.class(),
                     ReadError::Timeout | ReadError::Thread(_) => ErrorClass::Unavailable,
                 };
-                context.observer.observe_failed_audit(class, &chain(&e));
+                let failure = Failure::unconfirmed("address conflicts", class, &e);
+                context.observer.observe_failures(&[failure]);
                 self.view.conflicts.record_failure(&batch, now);
-                self.conflicts.next_review = Some(now + RETRY);
             }
         }
     }

@@ -1,20 +1,14 @@
 //! Confirms that a decision of audit mode was contradicted.
 
-use chrono::TimeDelta;
-use ipam::error::chain;
 use ipam::model::BlockKind;
 use ipam::{BlockCidr, Datastore, Row, Table};
 use ipam_accounting::Time;
 
-use crate::execute::event::ActionKind;
 use crate::execute::report::{Failure, PassReport};
 use crate::state::decisions::{Decisions, Identity};
 
 /// Maximum number of blocks that one pass reads.
 const MAX_READS: usize = 16;
-
-/// Pause after a block could not be read.
-const RETRY: TimeDelta = TimeDelta::seconds(30);
 
 /// Reads the blocks in which the address of a decision was reported, and adds the contradicted
 /// decisions to the report. Without such a block, it sends no request.
@@ -24,7 +18,7 @@ pub(super) async fn confirm_contradictions(
     now: Time,
     report: &mut PassReport,
 ) {
-    if decisions.retry_at.is_some_and(|at| now < at) {
+    if !decisions.read.may_start(now) {
         return;
     }
     for _ in 0..MAX_READS {
@@ -46,15 +40,11 @@ pub(super) async fn confirm_contradictions(
                 decisions.confirm(block, |_| None);
             }
             Err(e) => {
-                decisions.retry_at = Some(now + RETRY);
-                report.failures.push(Failure {
-                    action: ActionKind::Audit,
-                    class: e.class(),
-                    text: format!(
-                        "cannot read block {block} to check a decision of audit mode: {}",
-                        chain(&e)
-                    ),
-                });
+                decisions.read.fail([block], now);
+                let what = format!("a decision of audit mode in block {block}");
+                report
+                    .failures
+                    .push(Failure::unconfirmed(&what, e.class(), &e));
                 return;
             }
         }

@@ -345,14 +345,12 @@ async fn failed_audit_is_retried_after_five_minutes() {
         &mut test.context,
     );
     assert_eq!(test.next_audit(), Some(5));
-    assert!(
-        test.context
-            .observer
-            .counters
-            .forbidden
-            .values()
-            .any(|why| why.contains("list handles"))
-    );
+    assert!(test.context.observer.counters.forbidden.is_empty());
+    assert!(test.operator.index_repair.has_failed);
+    test.operator
+        .index_repair
+        .replace(Vec::new(), test.context.clocks.both());
+    assert!(!test.operator.index_repair.has_failed);
 }
 
 #[tokio::test(start_paused = true)]

@@ -18,13 +18,16 @@ use ipam_accounting::{Inventory, Time, Verdict, judge};
 use ipam_objects::Update;
 use rustc_hash::FxHashSet;
 
+use crate::state::background_read::BackgroundRead;
+use crate::state::strangers::Strangers;
 use crate::state::unallocated::{MAX_PAUSE, SETTLE};
 
 /// The kinds of findings that are conflicts.
-pub(crate) const KINDS: [FindingKind; 3] = [
+pub(crate) const KINDS: [FindingKind; 4] = [
     FindingKind::UsedByOther,
     FindingKind::UsedTwice,
     FindingKind::NodeAddressUsed,
+    FindingKind::TunnelDuplicate,
 ];
 
 /// Findings of these kinds, by address.
@@ -49,7 +52,7 @@ struct Read {
 
 #[derive(Debug, Default)]
 struct Candidate {
-    /// When the first review saw it, by the steady clock.
+    /// When the first review saw it or one of its strangers, by the steady clock.
     since: Option<Time>,
     last_read: Option<Read>,
 }
@@ -61,6 +64,7 @@ impl Candidate {
         let since = self.since?;
         Some(match &self.last_read {
             None => since + SETTLE,
+            Some(Read { at, shown: None }) => *at,
             Some(read) if read.shown.as_deref() != Some(shown) => read.at + SETTLE,
             Some(read) => read.at + (read.at - since).min(MAX_PAUSE),
         })
@@ -79,7 +83,7 @@ pub struct Conflicts {
     first_review: Option<Time>,
     /// Whether the candidates of the first review have been decided.
     is_checked: bool,
-    has_unreadable: bool,
+    pub(crate) read: BackgroundRead<IpAddr>,
 }
 
 /// Returns whether a pod or node reports an allocation that has another owner.
@@ -167,7 +171,13 @@ impl Conflicts {
     }
 
     /// Drops the candidates that `cache` no longer shows, and returns those that have settled.
-    pub(crate) fn review(&mut self, cache: &Inventory, now: Time) -> Vec<IpAddr> {
+    pub(crate) fn review(
+        &mut self,
+        cache: &Inventory,
+        strangers: &mut Strangers,
+        now: Time,
+    ) -> Vec<IpAddr> {
+        strangers.review(cache);
         if !std::mem::replace(&mut self.is_scanned, true) {
             self.scan(cache);
         }
@@ -176,7 +186,8 @@ impl Conflicts {
         self.first_review.get_or_insert(now);
         let mut settled = Vec::new();
         for (ip, candidate) in &mut self.candidates {
-            if now - *candidate.since.get_or_insert(now) >= SETTLE {
+            let oldest = strangers.follow(*ip, cache, now);
+            if now - *candidate.since.get_or_insert(oldest) >= SETTLE {
                 settled.push(*ip);
             }
         }
@@ -185,24 +196,28 @@ impl Conflicts {
 
     /// Returns the addresses of `shown` that are due for a read. Those that were never read come
     /// first, so that a new conflict does not wait behind known ones.
-    pub(crate) fn due(&mut self, shown: &ConflictsByAddress, now: Time) -> Vec<IpAddr> {
+    pub(crate) fn due(
+        &mut self,
+        shown: &ConflictsByAddress,
+        strangers: &Strangers,
+        now: Time,
+    ) -> Vec<IpAddr> {
         let mut due = Vec::new();
         let mut has_undecided_first = false;
-        self.has_unreadable = false;
+        self.read
+            .retain(|ip| shown.contains_key(ip) || strangers.has_unread(*ip));
         for (ip, candidate) in &self.candidates {
             let findings = shown.get(ip);
-            if let Some(read) = &candidate.last_read {
-                self.has_unreadable |= findings.is_some() && read.shown.is_none();
-            }
             if let Some(findings) = findings
                 && let Some(at) = candidate.next_read(findings)
                 && at <= now
+                && self.read.may_start(now)
             {
                 let is_read = candidate.last_read.is_some();
                 due.push((is_read, at, *ip));
             }
             if let Some(since) = candidate.since
-                && Some(since) == self.first_review
+                && Some(since) <= self.first_review
                 && candidate.last_read.is_none()
             {
                 has_undecided_first |= findings.is_some() || now - since < SETTLE;
@@ -216,6 +231,7 @@ impl Conflicts {
     /// Records that the objects of these findings were read.
     pub(crate) fn record_read(&mut self, read: ConflictsByAddress, now: Time) {
         for (ip, shown) in read {
+            self.read.succeed(&ip);
             if let Some(candidate) = self.candidates.get_mut(&ip) {
                 let shown = Some(shown);
                 candidate.last_read = Some(Read { at: now, shown });
@@ -233,16 +249,11 @@ impl Conflicts {
                 });
             }
         }
-        self.has_unreadable = true;
-    }
-
-    /// Returns whether the cache shows a conflict whose last read has failed.
-    pub(crate) fn has_unreadable(&self) -> bool {
-        self.has_unreadable
+        self.read.fail(batch.keys().copied(), now);
     }
 
     /// Returns whether the absence of confirmed conflicts means that there are none.
     pub(crate) fn is_checked(&self) -> bool {
-        self.is_checked && !self.has_unreadable
+        self.is_checked && !self.read.is_failing()
     }
 }

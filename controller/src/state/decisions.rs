@@ -7,10 +7,13 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::net::IpAddr;
 
-use ipam_accounting::facts::EntryFingerprint;
+use ipam::audit::has_not_started;
+use ipam_accounting::facts::{EntryFingerprint, Lookup};
 use ipam_accounting::inventory::{Dirty, Reporter, Slot};
-use ipam_accounting::{Inventory, Time};
+use ipam_accounting::{Evidence as _, Inventory, Time};
 use ipnet::IpNet;
+
+use crate::state::background_read::BackgroundRead;
 
 /// The numbers of the record.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -67,8 +70,21 @@ pub struct Decisions {
     /// Decisions whose address was reported. The watch of pods may be ahead of the watch of blocks,
     /// so the report may be about a later allocation, and the block must be read.
     reported: BTreeMap<IpNet, BTreeMap<u16, Contradiction>>,
-    /// When such a read may be tried again after a failure, by the steady clock.
-    pub(crate) retry_at: Option<Time>,
+    pub(crate) read: BackgroundRead<IpNet>,
+}
+
+/// Returns the first pod or node that uses an address. A pod from a backup has the annotations of its
+/// original, so these count only once the pod has started.
+fn first_user(cache: &Inventory, ip: IpAddr) -> Option<Reporter> {
+    let pods = cache
+        .reporters(ip)
+        .filter(|pod| !matches!(cache.pod(*pod), Lookup::Seen(facts) if has_not_started(facts)))
+        .map(|pod| Reporter::Pod(cache.pod_text(pod).into()));
+    let nodes = cache
+        .node_reporters(ip)
+        .iter()
+        .map(|node| Reporter::Node(cache.node_text(*node).into()));
+    pods.chain(nodes).min()
 }
 
 impl Decisions {
@@ -108,7 +124,7 @@ impl Decisions {
                 };
                 let ip = block.ip(slot);
                 if !decision.is_contradicted
-                    && let Some(reporter) = cache.reporter_names(ip).into_iter().next()
+                    && let Some(reporter) = first_user(cache, ip)
                 {
                     let contradiction = Contradiction {
                         ip,
@@ -136,6 +152,7 @@ impl Decisions {
         block: IpNet,
         stored: impl Fn(u16) -> Option<Identity>,
     ) -> Vec<Contradiction> {
+        self.read.succeed(&block);
         let mut contradictions = Vec::new();
         for (ordinal, contradiction) in self.reported.remove(&block).unwrap_or_default() {
             let decisions = self.by_block.get_mut(&block);

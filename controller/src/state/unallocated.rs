@@ -22,6 +22,9 @@ use ipam_inspect::adoption::Case;
 use ipam_objects::Update;
 use ipnet::IpNet;
 
+use crate::state::background_read::BackgroundRead;
+use crate::state::strangers::{Strangers, is_allocated};
+
 /// Time for which the cache must show a suspect before its second read. A kubelet reports the end
 /// of a sandbox well within it.
 pub(super) const SETTLE: TimeDelta = TimeDelta::seconds(20);
@@ -36,6 +39,9 @@ struct Suspect {
     next_read: Option<Time>,
     /// What the last read found, if that confirmed it.
     confirmed: Option<Box<Case>>,
+    /// Whether it had itself been unallocated for the settling time when its last read began. For a
+    /// report, it is enough that its user has not owned it for that long.
+    is_adoptable: bool,
     /// Whether a read of it has succeeded.
     was_read: bool,
     /// Whether it may have been unallocated for long without a result of a read: it was there at
@@ -47,6 +53,7 @@ struct Suspect {
 #[derive(Debug, Default)]
 pub struct Unallocated {
     suspects: BTreeMap<IpAddr, Suspect>,
+    pub(crate) read: BackgroundRead<IpAddr>,
     /// Whether the suspects are complete. Until then, updates need not be examined.
     is_scanned: bool,
     was_reviewed: bool,
@@ -57,12 +64,18 @@ pub struct Unallocated {
 }
 
 fn is_suspect(cache: &Inventory, ip: IpAddr) -> bool {
-    if cache.allocations_at(ip).next().is_some() {
+    if is_allocated(cache, ip) {
         return false;
     }
     let is_reported = cache.reporters(ip).next().is_some() || !cache.node_reporters(ip).is_empty();
-    let mut pools = cache.tracker.pools().filter_map(|(_, _, cidr)| cidr);
-    is_reported && pools.any(|net| net.contains(&ip))
+    is_reported && is_in_pool(cache, ip)
+}
+
+pub(super) fn is_in_pool(cache: &Inventory, ip: IpAddr) -> bool {
+    cache
+        .tracker
+        .pools()
+        .any(|(_, _, cidr)| cidr.is_some_and(|net| net.contains(&ip)))
 }
 
 impl Unallocated {
@@ -102,6 +115,7 @@ impl Unallocated {
     pub(super) fn review<'a>(
         &mut self,
         cache: &Inventory,
+        strangers: &mut Strangers,
         pools: impl Iterator<Item = &'a Row<PoolKind>>,
         now: Time,
     ) -> Vec<IpAddr> {
@@ -120,14 +134,20 @@ impl Unallocated {
                 .map(|family| enabled(&rows, family))
                 .concat();
         }
+        self.read
+            .retain(|ip| self.suspects.contains_key(ip) || strangers.has_unread(*ip));
         let is_first_review = !std::mem::replace(&mut self.was_reviewed, true);
         let mut due = Vec::new();
         for (ip, suspect) in &mut self.suspects {
             let age = now - *suspect.since.get_or_insert(now);
             let is_overdue = !suspect.was_read && age >= SETTLE * 2;
             suspect.is_unchecked |= is_first_review || is_overdue;
-            if age >= SETTLE && suspect.next_read.is_none_or(|next| next <= now) {
-                suspect.next_read = Some(now + age.min(MAX_PAUSE));
+            let is_settled = age.max(now - strangers.follow(*ip, cache, now)) >= SETTLE;
+            let is_due =
+                self.read.has_failed(ip) || suspect.next_read.is_none_or(|next| next <= now);
+            if is_settled && is_due && self.read.may_start(now) {
+                suspect.next_read = Some(now + age.clamp(SETTLE, MAX_PAUSE));
+                suspect.is_adoptable = age >= SETTLE;
                 due.push(*ip);
             }
         }
@@ -142,11 +162,16 @@ impl Unallocated {
         }
     }
 
-    /// Stops following addresses that need no allocation, such as those from host-local.
-    pub(crate) fn dismiss(&mut self, ips: impl Iterator<Item = IpAddr>) {
-        for ip in ips {
-            self.suspects.remove(&ip);
-        }
+    /// Stops following an address that needs no allocation, such as one from host-local.
+    pub(crate) fn dismiss(&mut self, ip: IpAddr) {
+        self.suspects.remove(&ip);
+    }
+
+    /// Returns whether an address was unallocated for long enough before its last read, and still is.
+    pub(crate) fn is_adoptable(&self, ip: IpAddr) -> bool {
+        self.suspects
+            .get(&ip)
+            .is_some_and(|suspect| suspect.is_adoptable)
     }
 
     /// Records that a read of the addresses `read` has confirmed `cases`, which are sorted by
@@ -154,6 +179,7 @@ impl Unallocated {
     pub(crate) fn record<'a>(&mut self, read: &[IpAddr], cases: &'a [Case]) -> Vec<&'a Case> {
         let mut new = Vec::new();
         for ip in read {
+            self.read.succeed(ip);
             // The address may have been allocated during the read.
             let Some(suspect) = self.suspects.get_mut(ip) else {
                 continue;
@@ -196,7 +222,9 @@ impl Unallocated {
 
     /// Returns whether the absence of confirmed addresses means that there are none.
     pub(crate) fn is_checked(&self) -> bool {
-        self.was_reviewed && self.suspects.values().all(|suspect| !suspect.is_unchecked)
+        self.was_reviewed
+            && !self.read.is_failing()
+            && self.suspects.values().all(|suspect| !suspect.is_unchecked)
     }
 
     /// Returns the number of confirmed addresses in a pool.

@@ -23,6 +23,7 @@ use ipnet::IpNet;
 
 use crate::state::conflicts::Conflicts;
 use crate::state::opt_outs::{OptOutAnnotations, OptOutKind, OptOutReview};
+use crate::state::strangers::Strangers;
 use crate::state::unallocated::Unallocated;
 
 /// Why the operator must not act at the moment.
@@ -175,6 +176,8 @@ pub struct View {
     pub unallocated: Unallocated,
     /// Addresses that may be in conflict.
     pub conflicts: Conflicts,
+    /// Pods and nodes that report an address which they do not own.
+    pub(crate) strangers: Strangers,
     /// Nodes that were opted out when they were last seen.
     left_opted_out: BTreeSet<String>,
     /// GUID of the only cluster in which the operator may act; empty allows any cluster.
@@ -266,12 +269,13 @@ impl View {
         }
         self.unallocated.apply(update, &self.cache);
         self.conflicts.apply(update, &self.cache);
+        self.strangers.apply(update, &self.cache);
     }
 
     /// Returns the addresses without an allocation that are due for a second read.
     pub(crate) fn review_unallocated(&mut self, now: Time) -> Vec<IpAddr> {
         self.unallocated
-            .review(&self.cache, self.pools.values(), now)
+            .review(&self.cache, &mut self.strangers, self.pools.values(), now)
     }
 
     fn apply_pool(&mut self, event: &RowEvent<PoolKind>) {

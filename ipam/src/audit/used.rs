@@ -111,7 +111,7 @@ pub(super) fn reporting_pods(cluster: &Inventory, ip: IpAddr) -> Vec<(String, St
 
 /// Returns whether a pod has addresses only in its annotations, and has not started. A backup or a
 /// copied manifest has those of another pod. If they are true, the status will soon show them.
-pub(super) fn has_not_started(pod: &PodFacts) -> bool {
+pub fn has_not_started(pod: &PodFacts) -> bool {
     let is_starting = pod.sandbox.as_ref().is_some_and(|s| s.starting);
     // The kubelet may never fill in the status of a mirror pod.
     is_starting && !pod.reported && !pod.mirror

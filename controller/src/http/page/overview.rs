@@ -125,7 +125,7 @@ fn audit_record(state: &StateSnapshot<'_>) -> Markup {
                 b { (counts.released_elsewhere) } span { "of these released by another component" }
             }
             div.bad[counts.contradicted > 0] {
-                b { (counts.contradicted) } span { "of these later found in use" }
+                b { (counts.contradicted) } span { "of these found in use while still allocated" }
             }
         }
         p.note {

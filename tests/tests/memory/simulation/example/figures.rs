@@ -60,8 +60,7 @@ fn the_additional_metrics_match_their_golden_files() {
                 &session.operator.view.gate().expect("open"),
                 &Census::of(&gauges),
             );
-            samples
-                .extend(ProcessMetrics::of_leader().samples(&session.operator.ledger.done, true));
+            samples.extend(ProcessMetrics::default().samples(&session.operator.ledger.done, true));
             golden([(format!("tests/data/{name}"), samples.text())]);
             // No metric has a label for an address, handle, pod or node.
             let pools = session.operator.view.pools().count();
