@@ -9,7 +9,7 @@ use ipnet::IpNet;
 use crate::clocks::Now;
 use crate::plan::Action;
 use crate::plan::brake::is_counted_by_brake;
-use crate::state::brake::{Allowance, AllowanceUse, Brake, BrakeState, Inherited, Releases};
+use crate::state::brake::{Allowance, Brake, BrakeState, Inherited, PermitUse, Releases};
 use crate::state::departures::digest;
 use crate::state::history::{History, UsedAllowance};
 use crate::state::ledger::Ledger;
@@ -54,7 +54,7 @@ pub(super) fn record(view: &View, ledger: &Ledger, actions: &[Action], policy: &
         released: by_interval(all().map(|r| (r.at, r.count)), policy, now),
         permitted: by_interval(all().map(|r| (r.at, r.permitted)), policy, now),
         engaged: brake.state() == BrakeState::Engaged,
-        allowance: used_allowance(brake, planned),
+        allowance: used_permit(brake, planned),
         departed: recent_departures(ledger, now),
         pools: excluded_pools(view, policy),
     });
@@ -88,15 +88,12 @@ fn by_interval(
     sums
 }
 
-/// Returns the last allowance. The `planned` releases count as used if they happen under it.
-fn used_allowance(brake: &Brake, planned: u64) -> Option<UsedAllowance> {
-    let AllowanceUse {
-        allowance,
-        released,
-    } = brake.allowance_use?;
+/// Returns the last permit. The `planned` releases count as used if they happen under it.
+fn used_permit(brake: &Brake, planned: u64) -> Option<UsedAllowance> {
+    let PermitUse { permit, released } = brake.permit_use?;
     Some(UsedAllowance {
-        up_to: allowance.up_to,
-        until: allowance.until.to_rfc3339(),
+        up_to: permit.up_to,
+        until: permit.until.to_rfc3339(),
         used: saturating_u32(released + brake.permitted_of(planned)),
     })
 }
@@ -169,11 +166,11 @@ pub(super) fn recall(view: &mut View, ledger: &mut Ledger, policy: &Policy, now:
     if history.engaged && ledger.observed.is_some() {
         ledger.brake.state = BrakeState::Engaged;
     }
-    ledger.brake.allowance_use = history.allowance.and_then(|stored| {
+    ledger.brake.permit_use = history.allowance.and_then(|stored| {
         let until = DateTime::parse_from_rfc3339(&stored.until).ok()?.to_utc();
         let up_to = stored.up_to;
-        Some(AllowanceUse {
-            allowance: Allowance { up_to, until },
+        Some(PermitUse {
+            permit: Allowance { up_to, until },
             released: stored.used.into(),
         })
     });

@@ -4,10 +4,10 @@
 //! It counts all leaks that are due, not only those that this pass would release, so that leaks
 //! that become due one after the other cannot evade the limit.
 //!
-//! Once an allowance has been used, every counted release needs the allowance until its backlog has
+//! Once a permit has been used, every counted release needs the permit until its backlog has
 //! ended, however the numbers change in between. The backlog consists of the
 //! [outstanding](crate::state::outstanding) leaks that have been due. When it ends, the releases
-//! under the allowance leave the window, because a person has judged them. If the allowance also
+//! under the permit leave the window, because a person has judged them. If the permit also
 //! covers the leaks that are still outstanding, the whole window is emptied.
 
 use chrono::TimeDelta;
@@ -17,8 +17,7 @@ use ipam_inspect::brake;
 
 use super::{Action, Leaked, Planner};
 use crate::state::brake::{
-    Allowance, AllowanceUse, Brake, BrakeState, Counted, ENGAGED_RECHECK, Inherited, Limit,
-    Releases,
+    Allowance, Brake, BrakeState, Counted, ENGAGED_RECHECK, Inherited, Limit, PermitUse, Releases,
 };
 use crate::state::ledger::{LeakEntry, Ledger, Target};
 use crate::state::outstanding::is_proven_in_use;
@@ -26,7 +25,7 @@ use crate::state::tally::Count;
 use crate::state::view::View;
 
 /// Least time for which a kept or uncertain leak stays in the backlog. Without an end, a lasting
-/// opt-out would make every later release need an allowance.
+/// opt-out would make every later release need a permit.
 const MIN_BACKLOG_MEMORY: TimeDelta = TimeDelta::hours(1);
 
 /// Returns whether the circuit breaker counts an allocation.
@@ -83,10 +82,7 @@ impl Planner<'_> {
             self.ledger.brake.counted = counted;
             return self.ledger.brake.clear();
         }
-        let left = self
-            .ledger
-            .brake
-            .allowance_left(self.policy.allow, self.wall);
+        let left = self.ledger.brake.permit_left(self.policy.allow, self.wall);
         let allowed = match self.ledger.brake.decide(counted, &limit, left, self.now) {
             BrakeState::Clear => return,
             BrakeState::Engaged => 0,
@@ -117,8 +113,8 @@ impl Planner<'_> {
             .filter(|slot| is_counted_by_brake(self.view, &self.ledger, slot))
             .count() as u64;
         let brake = &mut self.ledger.brake;
-        let left = brake.allowance_left(self.policy.allow, self.wall);
-        if waiting <= left && brake.is_first_backlog_of_allowance() {
+        let left = brake.permit_left(self.policy.allow, self.wall);
+        if waiting <= left && brake.is_first_backlog_of_permit() {
             brake.released.clear();
         } else {
             brake.forget_permitted();
@@ -168,7 +164,7 @@ impl Planner<'_> {
                 });
             }
         }
-        // An allowance is used for the releases that have been due for longest. A handle is never
+        // A permit is used for the releases that have been due for longest. A handle is never
         // released partially.
         releases.sort_unstable_by_key(|release| (release.due_since, release.index));
         let mut left = allowed;
@@ -241,7 +237,7 @@ impl Planner<'_> {
 
 impl Brake {
     /// Returns the number of addresses released after `start`, and forgets earlier ones. Those under
-    /// an allowance stay on record while it has a backlog, which may outlast the window.
+    /// a permit stay on record while it has a backlog, which may outlast the window.
     fn released_since(&mut self, start: Time, has_backlog: bool) -> u64 {
         let expired = self
             .released
@@ -264,19 +260,19 @@ impl Brake {
         self.released.iter().any(|releases| releases.permitted > 0)
     }
 
-    /// Returns whether the last allowance was used, and all its releases are still in the window.
+    /// Returns whether the last permit was used, and all its releases are still in the window.
     /// They leave it when a backlog ends, so this holds only once, also for later leaders.
-    fn is_first_backlog_of_allowance(&self) -> bool {
+    fn is_first_backlog_of_permit(&self) -> bool {
         let in_window: u64 = self
             .released
             .iter()
             .map(|releases| releases.permitted)
             .sum();
-        self.allowance_use
+        self.permit_use
             .is_some_and(|used| (1..=in_window).contains(&used.released))
     }
 
-    /// Removes the releases under an allowance from the window.
+    /// Removes the releases under a permit from the window.
     fn forget_permitted(&mut self) {
         for releases in &mut self.released {
             releases.count -= std::mem::take(&mut releases.permitted);
@@ -284,18 +280,18 @@ impl Brake {
         self.released.retain(|releases| releases.count > 0);
     }
 
-    /// Returns the number of addresses that an allowance still permits. A changed allowance starts
+    /// Returns the number of addresses that a permit still covers. A changed permit starts
     /// at its full number.
-    fn allowance_left(&mut self, allow: Option<Allowance>, wall: Time) -> u64 {
+    fn permit_left(&mut self, allow: Option<Allowance>, wall: Time) -> u64 {
         let Some(allow) = allow.filter(|a| wall < a.until) else {
             return 0;
         };
-        let released = match self.allowance_use {
-            Some(before) if before.allowance == allow => before.released,
+        let released = match self.permit_use {
+            Some(before) if before.permit == allow => before.released,
             _ => 0,
         };
-        self.allowance_use = Some(AllowanceUse {
-            allowance: allow,
+        self.permit_use = Some(PermitUse {
+            permit: allow,
             released,
         });
         allow.up_to.saturating_sub(released)
@@ -304,9 +300,8 @@ impl Brake {
     /// Updates and returns the state of the circuit breaker.
     fn decide(&mut self, counted: Counted, limit: &Limit, left: u64, now: Time) -> BrakeState {
         self.counted = counted;
-        let is_under_allowance =
-            self.has_permitted() || matches!(self.state, BrakeState::Allowed(_));
-        if counted.trips(limit) || (counted.due > 0 && is_under_allowance) {
+        let is_under_permit = self.has_permitted() || matches!(self.state, BrakeState::Allowed(_));
+        if counted.trips(limit) || (counted.due > 0 && is_under_permit) {
             self.below_limit_since = None;
             self.state = if left > 0 {
                 BrakeState::Allowed(left)

@@ -26,14 +26,14 @@ pub(crate) const ENGAGED_RECHECK: TimeDelta = TimeDelta::seconds(60);
 pub(crate) struct Releases {
     pub(crate) at: Time,
     pub(crate) count: u64,
-    /// How many of them an allowance has permitted.
+    /// How many of them a permit has covered.
     pub(crate) permitted: u64,
 }
 
-/// An allowance, and the number of addresses released under it.
+/// A permit, and the number of addresses released under it.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct AllowanceUse {
-    pub(crate) allowance: Allowance,
+pub(crate) struct PermitUse {
+    pub(crate) permit: Allowance,
     pub(crate) released: u64,
 }
 
@@ -47,8 +47,8 @@ pub struct Brake {
     pub(crate) below_limit_since: Option<Time>,
     /// Releases within the window, the oldest first.
     pub(crate) released: Vec<Releases>,
-    /// The last allowance, and the number of addresses released under it.
-    pub(crate) allowance_use: Option<AllowanceUse>,
+    /// The last permit, and the number of addresses released under it.
+    pub(crate) permit_use: Option<PermitUse>,
     /// What the history of another leader has shown, if it was taken over since the last pass.
     pub(crate) inherited: Option<Inherited>,
 }
@@ -58,7 +58,7 @@ pub struct Brake {
 pub(crate) enum Inherited {
     /// It held nothing back.
     Clear,
-    /// It was engaged, or the backlog of an allowance had not ended.
+    /// It was engaged, or the backlog of a permit had not ended.
     Backlog,
 }
 
@@ -68,9 +68,9 @@ impl Brake {
         self.state
     }
 
-    /// Returns what is left of an allowance. A changed allowance starts at its full number.
+    /// Returns what is left of a permit. A changed permit starts at its full number.
     pub(crate) fn rest_of(&self, allow: Allowance) -> Allowance {
-        let used = self.allowance_use.filter(|used| used.allowance == allow);
+        let used = self.permit_use.filter(|used| used.permit == allow);
         Allowance {
             up_to: allow.up_to.saturating_sub(used.map_or(0, |u| u.released)),
             ..allow
@@ -83,7 +83,7 @@ impl Brake {
         self.below_limit_since = None;
     }
 
-    /// Returns how many of the next releases happen under an allowance: all or none.
+    /// Returns how many of the next releases happen under a permit: all or none.
     pub(crate) fn permitted_of(&self, releases: u64) -> u64 {
         match self.state {
             BrakeState::Allowed(_) => releases,
@@ -106,7 +106,7 @@ impl Brake {
             }),
         }
         if let BrakeState::Allowed(left) = &mut self.state
-            && let Some(used) = &mut self.allowance_use
+            && let Some(used) = &mut self.permit_use
         {
             *left = left.saturating_sub(1);
             used.released += 1;
@@ -119,19 +119,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn releases_count_only_against_the_allowance_that_has_permitted_them() {
-        let allowance = |up_to| Allowance {
+    fn releases_count_only_against_the_permit_that_has_covered_them() {
+        let permit = |up_to| Allowance {
             up_to,
             until: Time::UNIX_EPOCH,
         };
         let brake = Brake {
-            allowance_use: Some(AllowanceUse {
-                allowance: allowance(5),
+            permit_use: Some(PermitUse {
+                permit: permit(5),
                 released: 2,
             }),
             ..Brake::default()
         };
-        assert_eq!(brake.rest_of(allowance(5)), allowance(3));
-        assert_eq!(brake.rest_of(allowance(6)), allowance(6));
+        assert_eq!(brake.rest_of(permit(5)), permit(3));
+        assert_eq!(brake.rest_of(permit(6)), permit(6));
     }
 }
