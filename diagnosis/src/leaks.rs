@@ -322,11 +322,7 @@ impl<'a> Forecast<'a> {
                  steps",
             ),
             Fate::Breaker => match self.permit() {
-                Some(permit) => {
-                    let text =
-                        format!("if you cannot change the Helm values, release {them} manually");
-                    vec![permit, release_step(text)]
-                }
+                Some(permit) => vec![permit],
                 None => release(""),
             },
             Fate::UnknownOperatorBreaker => release(
@@ -475,24 +471,11 @@ fn find_leaks(cache: &Inventory, rules: ReleaseRules<'_>, now: Time) -> (Vec<Fou
 fn why_breaker_holds(counted: Counted, operator: &OperatorPresence) -> String {
     let limit = operator.state().map(|state| state.breaker.limit);
     let limit = limit.unwrap_or_default();
-    let Counted {
-        due,
-        total,
-        released,
-    } = counted;
-    if !counted.trips(&limit) {
-        return "the circuit breaker is still engaged".into();
+    if counted.trips(&limit) {
+        brake::total_and_limit(counted, &limit)
+    } else {
+        "the circuit breaker is still engaged".into()
     }
-    let appear = if due == 1 { "appears" } else { "appear" };
-    let leaked = format!("{due} of {total} addresses {appear} to be leaked");
-    if released == 0 {
-        return format!("{leaked}, which is unusually many");
-    }
-    let minutes = limit.window.num_minutes().max(1);
-    format!(
-        "{leaked}, and the operator has already released {released} in the last {minutes} min. The \
-         total is unusually high"
-    )
 }
 
 /// Returns the numbers on which the circuit breaker holds back the release of these leaks.

@@ -296,7 +296,14 @@ impl Command {
         Self::ipamctl("simulate --reserve").with_range("")
     }
 
-    /// Only `simulate` gets a placeholder, so none can reach a server.
+    fn value_or_placeholder(mut self, value: Option<&str>, placeholder: &str) -> Self {
+        if value.is_none() {
+            self.placeholders.push(placeholder.into());
+        }
+        self.value(value.unwrap_or(placeholder))
+    }
+
+    /// Only `simulate` gets a placeholder for a range, so none can reach a server.
     fn with_range(mut self, before: &str) -> Self {
         self.placeholders.push(RANGE.into());
         self.value(format!("{before}{RANGE}"))

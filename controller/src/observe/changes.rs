@@ -3,6 +3,7 @@
 use chrono::TimeDelta;
 use ipam_accounting::inventory::EmptyKinds;
 use ipam_accounting::plural::quantity;
+use ipam_inspect::brake::total_and_limit;
 use ipam_objects::text::to_rfc3339;
 
 use super::{ClosedGate, Observer};
@@ -131,24 +132,7 @@ impl Observer {
 
     /// Sets the conditions of the circuit breaker, and reports a change of its state.
     fn report_brake(&mut self, state: &StateSnapshot<'_>, pass: &PassReport) {
-        let counted = state.ledger.brake.counted;
-        let text = format!(
-            "of {} of pods and VMs, {} due for release; \
-             {} released within brake.window, and brake.maxShare is {}",
-            quantity(counted.total, "address", "addresses"),
-            quantity(counted.due, "is", "are"),
-            quantity(counted.released, "was", "were"),
-            state.policy.brake.share
-        );
-        let numbers = format!(
-            "{} of {} pod and VM addresses {} due for release, and {} released within \
-             brake.window. The limit (brake.maxShare) is {}",
-            counted.due,
-            counted.total,
-            if counted.due == 1 { "is" } else { "are" },
-            quantity(counted.released, "was", "were"),
-            state.policy.brake.share
-        );
+        let numbers = total_and_limit(state.ledger.brake.counted, &state.policy.brake);
         let brake = state.ledger.brake.state();
         let engaged_changed = self.conditions.set(
             ConditionType::BrakeEngaged,
@@ -163,7 +147,7 @@ impl Observer {
             state.now.wall,
         );
         if (engaged_changed || allowed_changed) && pass.not_ready.is_none() {
-            self.announce_brake(brake, &text);
+            self.announce_brake(brake, &numbers);
         }
     }
 
@@ -229,7 +213,7 @@ impl Observer {
                     what = text,
                     "circuit breaker engaged, stopping releases; to permit them, set brake.allow"
                 );
-                let how = "If they are correct, permit them with brake.allow in the configuration";
+                let how = "If the leaks are real, permit their release with brake.allow";
                 let text = format!("Releases of leaked addresses are stopped: {text}. {how}");
                 self.events
                     .say(Regarding::Own, EventReason::ReleaseBraked, true, text);

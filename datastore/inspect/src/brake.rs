@@ -100,6 +100,22 @@ impl Counted {
     }
 }
 
+/// Describes the total that the circuit breaker compares with its limit, without a final full stop.
+pub fn total_and_limit(counted: Counted, limit: &Limit) -> String {
+    let affected = counted.due + counted.released;
+    let total = counted.total + counted.released;
+    let window = match limit.window.num_minutes().max(1) {
+        60 => "an hour".into(),
+        minutes => format!("{minutes} min"),
+    };
+    // Without rounding, 0.07 would become 7.000000000000001.
+    let percent = (limit.share * 1e6).round() / 1e4;
+    format!(
+        "{affected} of {total} pod and VM addresses would be released within {window}. The limit \
+         (brake.maxShare) is {percent}%"
+    )
+}
+
 /// Returns whether the circuit breaker counts an allocation: the owner must be a pod or VM whose
 /// node is not known to have departed. `is_alias` says whether an absent node is only another name
 /// of an existing one.
@@ -173,6 +189,24 @@ mod tests {
             };
             assert_eq!(counted.trips(&Limit::default()), trips, "{due}");
         }
+    }
+
+    #[test]
+    fn the_total_includes_the_earlier_releases() {
+        let counted = Counted {
+            due: 113,
+            total: 148,
+            released: 148,
+        };
+        let limit = Limit {
+            share: 0.07,
+            ..Limit::default()
+        };
+        let text = total_and_limit(counted, &limit);
+        assert!(
+            text.starts_with("261 of 296 ") && text.ends_with(" 7%"),
+            "{text}"
+        );
     }
 
     #[test]

@@ -7,6 +7,7 @@ use ipam_accounting::plural::quantity;
 use ipam_inspect::brake::proposed_values;
 
 use super::Forecast;
+use crate::changes::{self, KEEP_IN_VALUES_FILE};
 use crate::{Step, runbooks};
 
 impl Forecast<'_> {
@@ -19,9 +20,18 @@ impl Forecast<'_> {
         }
         let leaks = quantity(counted.due, "leak", "leaks");
         let values = proposed_values(counted.due, self.now);
-        let text =
-            format!("permit the operator to release {leaks} by setting the Helm values {values}");
-        Some(Step::see(text, runbooks::PERMIT).after_checking(self.breaker_condition(counted)))
+        let namespace = self
+            .operator
+            .state()
+            .map(|state| state.namespace.as_str())
+            .filter(|namespace| !namespace.is_empty());
+        let text = format!(
+            "permit the operator to release {leaks}, using the installed version of its chart. \
+             {KEEP_IN_VALUES_FILE}. See {}",
+            runbooks::PERMIT
+        );
+        let step = Step::run(text, changes::permit(None, namespace, &values));
+        Some(step.after_checking(self.breaker_condition(counted)))
     }
 
     /// Does the same only if the leader has reported that its circuit breaker is engaged, and if

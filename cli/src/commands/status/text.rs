@@ -2,6 +2,7 @@
 
 use ipam::{Clock as _, SystemClock};
 use ipam_accounting::plural::quantity;
+use ipam_diagnosis::changes::{self, KEEP_IN_VALUES_FILE};
 use ipam_diagnosis::{Area, ClusterVerdict, Command, Step, Target};
 use ipam_inspect::brake::{Counted, PROPOSAL, proposed_values};
 
@@ -130,7 +131,9 @@ fn details(name: &str, status: &Reported) -> Vec<String> {
                 _ => "All conditions are normal.".into(),
             });
         }
-        lines.extend(status.audit_record.as_ref().map(audit_record));
+        if status.is_audit_mode() {
+            lines.extend(status.audit_record.as_ref().map(audit_record));
+        }
         lines.extend(status.note.iter().map(|note| format!("Note: {note}.")));
     }
     lines.extend(
@@ -166,6 +169,7 @@ fn passes(status: &Reported) -> String {
         _ if status.is_audit_mode() => {
             "The operator is in audit mode and does not release addresses.".into()
         }
+        _ if status.paused => "The operator is paused and does not release addresses.".into(),
         None => "No action is due.".into(),
         Some(next) => format!("The next action is due at {next}."),
     };
@@ -190,34 +194,28 @@ fn audit_record(record: &AuditRecord) -> String {
         ""
     };
     format!(
-        "The leader has been in audit mode since {since} and would have released {addresses}. Of \
-         these, {released_elsewhere} ended up being released by something else, and {contradicted} \
-         turned out to be in use.{conclusion}"
+        "Since {since}, the leader would have released {addresses} while in audit mode. Of these, \
+         {released_elsewhere} ended up being released by something else, and {contradicted} turned \
+         out to be in use while still allocated.{conclusion}"
     )
 }
 
 /// Describes the engaged circuit breaker, and how to permit the releases.
 fn permit(counted: Counted, replica: &Replica, target: &Target, screen: &Screen) -> String {
     let due = counted.due;
-    let total = quantity(counted.total, "address", "addresses");
-    let earlier = match counted.released {
-        0 => String::new(),
-        released => format!(
-            " The operator has already released {released} within the circuit breaker's time \
-             window."
-        ),
-    };
+    let addresses = quantity(due, "address", "addresses");
     let question = format!(
-        "The circuit breaker is blocking the release of {due} of {total}.{earlier} If these are \
-         real leaks, permit their release {PROPOSAL}:"
+        "The circuit breaker is blocking the release of {addresses}. If these are real leaks, \
+         permit their release {PROPOSAL}:"
     );
     let values = proposed_values(due, SystemClock.now());
     let mut text = format!("{}  {values}\n", screen.fold(&question, 0));
     if let (Some(release), Some(namespace)) = (&replica.helm_release, replica.namespace()) {
-        let upgrade = ipam_diagnosis::changes::permit(release, namespace, &values);
+        let upgrade = changes::permit(Some(release), Some(namespace), &values);
         let how = "If you manage this Helm release, replace CHART with the installed version of \
                    the chart and run:";
         text += &format!("{}  {}\n", screen.fold(how, 0), upgrade.line(target));
+        text += &screen.fold(&format!("{KEEP_IN_VALUES_FILE}."), 0);
     }
     text
 }
@@ -227,6 +225,25 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn the_details_describe_only_the_current_mode() {
+        let shown = |mode: &str, paused: bool| {
+            let record = json!({"since": "2026-01-01T00:00:00Z", "decisions": 9,
+                "releasedElsewhere": 0, "contradicted": 0});
+            let status =
+                json!({"leader": true, "mode": mode, "paused": paused, "auditRecord": record});
+            let replica = Replica::new("a".into(), String::new(), Ok(status));
+            details("a", &replica.reported.expect("a status")).join(" ")
+        };
+        for (mode, paused) in [("audit", false), ("enforce", false), ("enforce", true)] {
+            let text = shown(mode, paused);
+            assert_eq!(text.contains("audit mode"), mode == "audit", "{text}");
+            assert_eq!(text.contains("9 addresses"), mode == "audit", "{text}");
+            let acts = mode == "enforce" && !paused;
+            assert_eq!(text.contains("No action is due"), acts, "{text}");
+        }
+    }
 
     #[test]
     fn a_missing_leader_is_reported_only_if_all_replicas_are_known() {

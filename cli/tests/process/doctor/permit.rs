@@ -5,17 +5,16 @@ use crate::support::fixtures::{config, two_pools, with_operator};
 use crate::support::shell::name;
 
 #[test]
-fn the_permit_comes_before_the_release_of_leaks_that_the_circuit_breaker_holds() {
+fn the_permit_is_the_only_step_for_leaks_that_the_circuit_breaker_holds() {
     let cluster = two_pools().leaking("10.1.0.0/29", "a", 6);
     let found = with_operator(&cluster, "mode: enforce\nbrake: {minAddresses: 1}");
     let steps = &found.needs(&["leaks"]).problems()[0]["steps"];
     let values = "config.brake.allow.upTo=11,config.brake.allow.until=2026-11-29T21:35:20Z";
-    assert!(steps[0].to_string().contains(values), "{steps:#}");
+    let command =
+        format!("helm upgrade RELEASE CHART -n NAMESPACE --reset-then-reuse-values --set {values}");
+    assert_eq!(steps[0]["command"], command);
     assert!(steps[0]["makeSure"].is_string(), "{steps:#}");
-    assert_eq!(
-        steps[1]["command"].as_str().map(without_options),
-        Some("ipamctl release --all-leaked")
-    );
+    assert!(steps[1].is_null(), "{steps:#}");
 
     let permit = "allow: {upTo: 11, until: '2026-11-29T21:35:20Z'}";
     let permitted = format!("mode: enforce\nbrake: {{minAddresses: 1, {permit}}}");
@@ -33,11 +32,7 @@ fn a_selection_of_leaks_gets_no_permit_for_all_leaks() {
         (&["explain", "node/a"], false),
     ] {
         let (out, _) = on_dump(&cluster, &[command, &["--config", name(&file)]].concat());
-        assert!(out.contains("ipamctl release"), "{out}");
+        assert_eq!(out.contains("ipamctl release"), !has_permit, "{out}");
         assert_eq!(out.contains("config.brake.allow"), has_permit, "{out}");
     }
-}
-
-fn without_options(command: &str) -> &str {
-    command.split(" --config").next().unwrap_or(command)
 }
