@@ -44,6 +44,7 @@ struct Query {
 struct LabelColumn {
     label: &'static str,
     title: &'static str,
+    format: Option<Format>,
 }
 
 /// A link from the values of a label to a dashboard that has a variable of the same name.
@@ -129,7 +130,27 @@ impl Panel {
     /// Adds a column that shows a label. These columns come before those of the queries.
     #[must_use]
     pub fn label(mut self, title: &'static str, label: &'static str) -> Self {
-        self.labels.push(LabelColumn { label, title });
+        self.labels.push(LabelColumn {
+            label,
+            title,
+            format: None,
+        });
+        self
+    }
+
+    /// Adds such a column that has its own format.
+    #[must_use]
+    pub fn formatted_label(
+        mut self,
+        title: &'static str,
+        format: Format,
+        label: &'static str,
+    ) -> Self {
+        self.labels.push(LabelColumn {
+            label,
+            title,
+            format: Some(format),
+        });
         self
     }
 
@@ -260,15 +281,20 @@ impl Panel {
 
     fn overrides(&self) -> Vec<Value> {
         let mut all = Vec::new();
-        for query in &self.queries {
-            let Some(format) = &query.format else {
+        let of_queries = self.queries.iter().map(|query| (query.name, &query.format));
+        let of_labels = self
+            .labels
+            .iter()
+            .map(|column| (column.title, &column.format));
+        for (name, format) in of_queries.chain(of_labels) {
+            let Some(format) = format else {
                 continue;
             };
             let mut options = Value::from(format.options());
             if self.look == Look::Table {
                 options["custom.cellOptions"] = json!({ "type": "color-text" });
             }
-            all.push(field_override("byName", query.name, &options));
+            all.push(field_override("byName", name, &options));
         }
         for column in &self.labels {
             if let Some(link) = self.link

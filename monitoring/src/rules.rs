@@ -76,12 +76,17 @@ alerts! {
          (ip_version) group by (cluster, ippool, ip_version) \
          (M(ipam_ippool_info{assignment_mode=\"Automatic\", \
          allowed_uses=~\"(.*,)?Workload(,.*)?\"})) and on (cluster, ippool) \
-         M(ipam_ippool_allocatable) == 1) == 0"
+         M(ipam_ippool_allocatable) == 1) == 0 or M(ipam_pods_without_pool) > 0"
         "No IPv{{ $labels.ip_version }} addresses are left for pods$cluster."
-        "All IP pools that pods use by default are full, so new pods are stuck in \
-         ContainerCreating. Run `ipamctl doctor` to see how to free or add addresses.";
+        "All IP pools that pods use by default are full, or no node has such a pool, so new pods \
+         are stuck in ContainerCreating. Run `ipamctl doctor` to see how to free or add addresses.";
+    // `used-by-other` changes its kind once the owner reports the address too. Its timer keeps
+    // running until the alert for the new kind fires.
     IPAMAddressConflict Critical "2m"
-        "M(ipam_findings{kind=~\"used-by-other|used-twice|node-address-used\"}) > 0"
+        "M(ipam_findings{kind=~\"used-by-other|used-twice|node-address-used|tunnel-duplicate\"}) > 0 \
+         or (max without ($replica) (max_over_time(ipam_findings{$sel, \
+         kind=\"used-by-other\"}[3m])) > 0 and on (cluster, namespace) \
+         M(ipam_findings{kind=~\"used-twice|tunnel-duplicate\"}) > 0)"
         "Several pods or nodes$cluster may be using the same IP address."
         "{{ $value }} [address is||addresses are] in use more than once, or by a pod or node \
          other than the owner ({{ $labels.kind }}). Traffic may reach the wrong pod. Run `ipamctl \
@@ -206,7 +211,8 @@ alerts! {
          --limit 0 -o wide` to find the nodes, then run `ipamctl explain node/NAME` to see the \
          reason.";
     IPAMFindings Warning "3h"
-        "M(ipam_findings{severity=~\"warning|error\", kind!~\"used-by-other|used-twice|node-address-used\"}) > 0"
+        "M(ipam_findings{severity=~\"warning|error\", \
+         kind!~\"used-by-other|used-twice|node-address-used|tunnel-duplicate\"}) > 0"
         "The consistency check found {{ $value }} IPAM [inconsistency||inconsistencies]$cluster \
          ({{ $labels.kind }})."
         "Some IPAM objects do not match each other, or do not match the addresses that pods and \
@@ -262,10 +268,11 @@ alerts! {
     IPAMMassDeparture Warning "2m"
         "M(ipam_operator_condition{condition=\"MassDeparture\"}) == 1"
         "Many nodes$cluster were deleted within a short time."
-        "ipam-operator will release the addresses of these nodes when the leak grace period ends, \
-         even if this alert resolves first. Run `kubectl get nodes`. If the nodes were deleted by \
-         mistake, set `paused: true` in the ipam-operator configuration before the grace period \
-         ends.";
+        "The addresses of the first deleted nodes may already be released. ipam-operator will \
+         release the others when the leak grace period ends, even if this alert resolves first. \
+         Run `kubectl get nodes`. If the nodes were deleted by mistake, set `paused: true` in the \
+         ipam-operator configuration before the grace period ends, restart their kubelets, and \
+         run `ipamctl doctor`.";
     IPAMOperatorClusterCheckFailed Warning "10m"
         "ipam_operator_condition{$sel, condition=~\"ClusterMatches|SelfCheck\"} == 0 and ignoring \
          (condition) ipam_operator_condition{$sel, condition=\"Synced\"} == 1"
@@ -303,7 +310,7 @@ alerts! {
          release leaked addresses. Run `ipamctl status` to see which permission is missing.";
     IPAMOperatorReleasesFailing Warning "30m"
         "sum without (action, $replica) (increase(ipam_gc_failures_total{$sel, \
-         class!=\"forbidden\", action!=\"audit\"}[15m])) > 0"
+         class!=\"forbidden\", action!~\"audit|confirm\"}[15m])) > 0"
         "ipam-operator actions$cluster keep failing ({{ $labels.class }})."
         "The affected addresses and blocks have not been released. ipam-operator keeps retrying \
          with backoff. To find the cause, run `kubectl -n ipam-operator logs -l \
@@ -315,6 +322,13 @@ alerts! {
         "ipam-operator cannot read all IPAM objects, or times out while reading them, so its \
          findings may be out of date. The operator still releases leaked addresses. Run `ipamctl \
          check` to see whether the objects can be read.";
+    IPAMOperatorReadsFailing Warning "15m"
+        "sum without (action, class, $replica) (increase(ipam_gc_failures_total{$sel, \
+         action=\"confirm\"}[10m])) > 0"
+        "ipam-operator$cluster cannot confirm a possible problem with an address."
+        "An address may be in conflict, unallocated, or wrongly classified as leaked, but the \
+         operator cannot read its objects. Run `ipamctl doctor` to check the cluster, and search \
+         the operator's log for \"cannot confirm\".";
     IPAMOperatorConfigRejected Warning "15m"
         "ipam_operator_condition{$sel, condition=\"ConfigAccepted\"} == 0"
         "The ipam-operator configuration$cluster is invalid."
@@ -364,6 +378,28 @@ alerts! {
          Run `ipamctl check --only leaked` to list the leaked addresses. In the ipam-operator \
          configuration, set `gc.leakGracePeriod` to `15m` to release them, or to `0s` to keep \
          them.";
+    IPAMNoCollectorActive Warning "30m"
+        "sum without (ippool, state) (M(ipam_gc_leaks{state=\"audit\"})) > 0 and on (cluster, \
+         namespace) M(ipam_operator_condition{condition=\"OtherCollectorActive\"}) == 0 unless on \
+         (cluster) M(ipam_operator_mode{mode=\"enforce\"}) == 1"
+        "Nothing is releasing leaked addresses$cluster."
+        "{{ $value }} leaked [address is||addresses are] past the grace period, but ipam-operator \
+         is in audit mode and Calico's garbage collection is off. An upgrade may have reset the \
+         mode. Run `ipamctl check --only leaked` to review the leaks, then set `config.mode: \
+         enforce` in your values file, or turn Calico's garbage collection back on.";
+    // A replica that has not synced also exports 0 for `OtherCollectorActive`.
+    IPAMOtherCollectorReturned Warning "5m"
+        "M(ipam_operator_condition{condition=\"OtherCollectorActive\"}) == 1 and on (cluster, \
+         namespace) M(ipam_operator_mode{mode=\"enforce\"}) == 1 and on (cluster, namespace) \
+         count_over_time((group by (cluster, namespace) (ipam_operator_condition{$sel, \
+         condition=\"OtherCollectorActive\"} == 0 and ignoring (condition) \
+         ipam_operator_condition{$sel, condition=\"Synced\"} == 1 and ignoring (condition) \
+         ipam_operator_leader{$sel} == 1))[24h:1m]) >= 30"
+        "Calico's garbage collection$cluster has been turned on again."
+        "calico-kube-controllers ignores ipam-operator's pause, circuit breaker and opt-outs. An \
+         upgrade of Calico may have restored its settings. Run `kubectl get deploy -A -l \
+         k8s-app=calico-kube-controllers` to find the Deployment, then disable its IPAM garbage \
+         collection in the manifest that you apply.";
     IPAMOtherCollectorActive Info "1h"
         "M(ipam_operator_condition{condition=\"OtherCollectorActive\"}) == 1 and on (cluster, namespace) \
          M(ipam_operator_mode{mode=\"enforce\"}) == 1"
@@ -383,12 +419,27 @@ fn severity_label(severity: AlertSeverity) -> &'static str {
 
 /// Expands the short form of an annotation into a Prometheus template. `$cluster` stands for
 /// [`CLUSTER`], and `[node||nodes]` selects the singular if the value of the alert is 1.
+/// Other brackets, such as those of a range selector, stay.
 fn annotation(short: &str) -> String {
-    short
-        .replace("$cluster", CLUSTER)
-        .replace('[', "{{ if eq $value 1.0 }}")
-        .replace("||", "{{ else }}")
-        .replace(']', "{{ end }}")
+    let mut parts = short.split('[');
+    let mut text = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        if let Some((inside, rest)) = part.split_once(']')
+            && let Some((singular, plural)) = inside.split_once("||")
+        {
+            text.extend([
+                "{{ if eq $value 1.0 }}",
+                singular,
+                "{{ else }}",
+                plural,
+                "{{ end }}",
+                rest,
+            ]);
+        } else {
+            text.extend(["[", part]);
+        }
+    }
+    text.replace("$cluster", CLUSTER)
 }
 
 /// Returns the rule groups, as in a PrometheusRule or a rule file.
@@ -422,6 +473,14 @@ pub fn groups() -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_choice_of_words_is_expanded() {
+        assert_eq!(
+            annotation("rate(x[5m]) || y[1h:1m] [is||are] ["),
+            "rate(x[5m]) || y[1h:1m] {{ if eq $value 1.0 }}is{{ else }}are{{ end }} ["
+        );
+    }
 
     #[test]
     fn every_summary_mentions_the_cluster() {

@@ -490,7 +490,7 @@ fn dashboards_follow_the_conventions_of_grafana() {
                 let count = |part: &str| query.matches(part).count();
                 assert_eq!(count("{job=~\"$job\""), series(query).len(), "{query}");
                 assert_eq!(count("rate("), count("[$__rate_interval]"), "{query}");
-                let of_counters = count("rate(") + count("increase(");
+                let of_counters = count("rate(") + count("increase(") + count("max_over_time(");
                 assert!(count("_total{") <= of_counters, "{query}");
             }
         }

@@ -54,7 +54,7 @@ pub fn tiles() -> Vec<Panel> {
 }
 
 fn conflicts() -> Panel {
-    let kinds = "kind=~\"used-by-other|used-twice|node-address-used\"";
+    let kinds = "kind=~\"used-by-other|used-twice|node-address-used|tunnel-duplicate\"";
     // Like the alert, the tile keeps the count of a former leader until the new one has confirmed it.
     let recent = format!("sum(max by (kind) (last_over_time(ipam_findings{{$sel, {kinds}}}[2m])))");
     let now = current(&format!("sum(M(ipam_findings{{{kinds}}}))"));
@@ -89,7 +89,7 @@ fn free_addresses() -> Panel {
     };
     // An IP version whose pools are all disabled is not in use, unless no other version is.
     let free = format!(
-        "{} or on () {}",
+        "0 * (M(ipam_pods_without_pool) > 0) or ({} or on () {})",
         by_version("M(ipam_ippool_available) and M(ipam_ippool_allocatable) == 1"),
         by_version("0 * M(ipam_ippool_available)")
     );
@@ -107,7 +107,10 @@ fn free_addresses() -> Panel {
 fn failing() -> String {
     // A reconciliation between two retries counts as successful, so its time is not enough.
     let failed_in_each_quarter = ["", " offset 15m", " offset 30m"].map(|offset| {
-        format!("sum(increase(ipam_gc_failures_total{{$sel, action!=\"audit\"}}[15m]{offset})) > 0")
+        format!(
+            "sum(increase(ipam_gc_failures_total{{$sel, \
+                 action!~\"audit|confirm\"}}[15m]{offset})) > 0"
+        )
     });
     format!(
         "({}) or time() - M(ipam_operator_last_successful_pass_timestamp_seconds) > 1800",
@@ -115,8 +118,11 @@ fn failing() -> String {
     )
 }
 
+fn mode_is(mode: &str) -> String {
+    of_leader(&format!("ipam_operator_mode{{$sel, mode=\"{mode}\"}} == 1"))
+}
+
 fn mode() -> Panel {
-    let mode_is = |mode| of_leader(&format!("ipam_operator_mode{{$sel, mode=\"{mode}\"}} == 1"));
     let blocked = condition_is(&format!("{GATES}|WritesPermitted"), 0);
     let off_by_accident = condition_is("ReclaimingDisabled", 1);
     let off_on_purpose = "M(ipam_gc_grace_period_seconds) == 0";
@@ -139,15 +145,18 @@ fn mode() -> Panel {
 }
 
 fn circuit_breaker() -> Panel {
+    let inactive = format!("{} or {}", mode_is("audit"), condition_is("Paused", 1));
     let states = [
         ("engaged", "red", condition_is("BrakeEngaged", 1)),
         ("permitted", "yellow", condition_is("BrakeAllowed", 1)),
+        ("inactive", "blue", current(&inactive)),
         ("clear", "green", current(&condition_is("BrakeEngaged", 0))),
     ];
     first_state("Circuit breaker", 4, &states).about(
         "The circuit breaker engages when an unusually large share of the addresses is due for \
          release, but not for fewer than `brake.minAddresses` addresses. The operator then \
-         releases only the addresses of deleted nodes until you permit the other releases.",
+         releases only the addresses of deleted nodes until you permit the other releases. It is \
+         inactive in audit mode and during a pause, however many addresses are leaked.",
     )
 }
 

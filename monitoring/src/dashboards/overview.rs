@@ -29,9 +29,9 @@ pub fn dashboard() -> Dashboard {
         variable: None,
         rows: vec![
             Row::open("Current state", current_state::tiles()),
+            Row::open("Consistency", vec![findings(), deleted_nodes()]),
             Row::open("IP capacity", vec![pools(), low_nodes]),
             Row::open("Leaks", leaks),
-            Row::open("Consistency", vec![findings(), deleted_nodes()]),
         ],
     }
 }
@@ -76,21 +76,22 @@ fn pools() -> Panel {
 }
 
 fn audit_record() -> Panel {
-    let week = |counter: &str| format!("sum(increase({counter}{{$sel}}[7d]))");
+    // `increase` would extrapolate, and drop the decisions of the first day after a week.
+    let week = |counter: &str| format!("sum(max_over_time({counter}{{$sel}}[7d]))");
     let decisions = week("ipam_gc_audit_decisions_total");
     let released = week("ipam_gc_audit_released_elsewhere_total");
     let contradicted = week("ipam_gc_audit_contradicted_total");
     // 0 is not green, because no contradiction among few decisions is no evidence.
     let alarming = Format::count().color_from(0.5, "red");
-    Panel::new("Audit mode in the past 7 days", Stat, 24, Format::count())
+    Panel::new("Audit mode results", Stat, 24, Format::count())
         .query("Would have released", &decisions)
         .query("Since released by others", &released)
-        .value("Later found in use", alarming, &contradicted)
+        .value("Found in use while still allocated", alarming, &contradicted)
         .about(
             "Number of addresses that the operator would have released, and what happened to them \
-             afterwards. After a restart or failover, an address that is still leaked is counted \
-             again. If a pod or node later reported an address under the same allocation, find \
-             the cause before you switch to enforce mode.",
+             afterwards. Each replica that ran in the past 7 days counts from its start, so a restart \
+             or failover counts a remaining leak again. If an address was found in use, find the \
+             cause before you switch to enforce mode.",
         )
 }
 
@@ -103,9 +104,10 @@ fn findings() -> Panel {
     let none = placeholder("kind", "none", &checked);
     let unchecked = placeholder("kind", "not checked", "M(ipam_ippool_size)");
     let query = format!("M(ipam_findings) > 0 or on () {none} or on () {unchecked}");
+    let severities = Format::words(&[("error", "red"), ("warning", "yellow")]);
     Panel::table("Findings of the consistency check", 12)
         .label("Finding", "kind")
-        .label("Severity", "severity")
+        .formatted_label("Severity", severities, "severity")
         .value("Count", Format::count().text_at(0, "-"), &query)
         .about(
             "Inconsistencies between IPAM objects, pods and nodes. `ipamctl doctor` shows their \

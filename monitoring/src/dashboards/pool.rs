@@ -57,8 +57,8 @@ fn settings() -> Panel {
         )
         .height(4)
         .about(
-            "A pool is not enabled if it is disabled, being deleted or masked by a larger pool. \
-             Nodes then claim no new blocks in it.",
+            "A pool is not enabled if it is disabled, being deleted or masked by an overlapping \
+             pool. Nodes then claim no new blocks in it.",
         )
 }
 

@@ -67,6 +67,18 @@ impl Format {
         }
     }
 
+    /// Creates the format of a label, with a colour for some of its values.
+    pub fn words(colors: &[(&'static str, &'static str)]) -> Self {
+        let mut options = Map::new();
+        for (index, (word, color)) in colors.iter().enumerate() {
+            options.insert((*word).into(), json!({ "color": color, "index": index }));
+        }
+        Self {
+            mappings: vec![json!({ "type": "value", "options": options })],
+            ..Self::unit("string")
+        }
+    }
+
     /// Creates the format of a gauge that is 0 or 1.
     pub fn yes_or_no() -> Self {
         Self::states(&[("no", NEUTRAL), ("yes", NEUTRAL)])

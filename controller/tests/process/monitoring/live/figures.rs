@@ -90,12 +90,16 @@ fn watch_all() -> Vec<Watched> {
         .pool("default-ipv6", "fd00:1::/48")
         .disabled()
         .complete();
+    let without_pool = healthy()
+        .change("IPPool", json!({ "spec": { "disabled": true } }))
+        .waiting("stuck", "worker-1");
     let grace = |time| ["--leak-grace-period", time];
     vec![
         watch("healthy", healthy(), &grace("15m")),
         watch("ipv6-disabled", ipv4_only, &grace("15m")),
         watch("used-twice", with_pod_at("10.48.1.5"), &grace("15m")),
         watch("unallocated", with_pod_at("10.48.1.40"), &grace("15m")),
+        watch("no-pool", without_pool, &grace("15m")),
         watch("off-by-accident", inheriting, &[]),
         watch("off-on-purpose", leaking(), &grace("0s")),
         watch("waiting", leaking(), &grace("15m")),
@@ -162,6 +166,13 @@ impl Statements<'_> {
         }
     }
 
+    fn errors_are_red(&mut self) {
+        let findings = "Findings of the consistency check";
+        let lines = self.screens.lines("overview", "used-twice", findings);
+        let is_red = lines.contains(&"used-twice | error (red) | 1".into());
+        self.check("an error is red", is_red, &lines);
+    }
+
     fn large_pools_are_readable(&mut self) {
         let free = ["IPv4 | 65,336 (green)", "IPv6 | > 1 billion (green)"];
         let mut lines = self
@@ -225,6 +236,7 @@ async fn panels_show_readable_and_true_figures() {
     for (cluster, alert) in [
         ("used-twice", "IPAMAddressConflict"),
         ("unallocated", "IPAMAddressesNotAllocated"),
+        ("no-pool", "IPAMNoAddressesLeft"),
     ] {
         let expected = [alert.to_owned()].into();
         eventually(cluster, expected, || screens.critical_alerts(cluster)).await;
@@ -241,6 +253,7 @@ async fn panels_show_readable_and_true_figures() {
         statements.top_row_is_red_exactly_if_a_critical_alert_fires(cluster);
     }
     statements.healthy_cluster_looks_healthy();
+    statements.errors_are_red();
     statements.large_pools_are_readable();
     statements.switched_off_releases_are_visible();
     statements.leaks_and_releases_are_believable();

@@ -143,7 +143,7 @@ async fn alerts_and_tiles_follow_the_cluster() {
     let mut state = State {
         leaks: 0,
         mode: "audit (blue)",
-        breaker: "clear (green)",
+        breaker: "inactive (blue)",
         leader: "one (green)",
         is_current: true,
     };
@@ -201,6 +201,7 @@ async fn alerts_and_tiles_follow_the_cluster() {
     installed.upgrade(&["--set", GRACE, "--set", "config.paused=true"]);
     installed.mount().await;
     state.mode = "paused (yellow)";
+    state.breaker = "inactive (blue)";
     expect(&screens, "a pause", &state, &[]).await;
 
     let path = "/apis/crd.projectcalico.org/v1/clusterinformations/default";
@@ -231,12 +232,12 @@ async fn a_contradicted_audit_decision_is_shown_and_raises_an_alert() {
     let prometheus = &screens.prometheus;
     let mut operator = installed.start("pod-0", None).await;
     prometheus.scrape(&[("pod-0", &operator.address())]);
-    let shown = || screens.lines("overview", "", "Audit mode in the past 7 days");
+    let shown = || screens.lines("overview", "", "Audit mode results");
     let record = |decisions: u32, contradicted: &str| {
         vec![
             format!("Would have released | {decisions}"),
             "Since released by others | 0".into(),
-            format!("Later found in use | {contradicted}"),
+            format!("Found in use while still allocated | {contradicted}"),
         ]
     };
     eventually("no decisions", record(0, "0"), shown).await;
