@@ -57,3 +57,98 @@ fn is_stuck(pod: &PodFacts, now: Time) -> bool {
     let bypasses_ipam = pod.sandbox.as_ref().is_some_and(|s| s.bypasses_ipam);
     pod.vouches() && pod.ips.is_empty() && !bypasses_ipam && !pod.is_young(now)
 }
+
+#[cfg(test)]
+mod tests {
+    use std::collections::VecDeque;
+
+    use ipam_tests::dumps;
+    use ipam_tests::lab::cluster::Cluster;
+    use ipam_tests::script::start;
+    use serde_json::{Value, json};
+
+    use crate::clocks::Now;
+    use crate::config::OperatorConfig;
+    use crate::observe::room::Rooms;
+    use crate::operator::session::Session;
+
+    /// Returns a node whose two pods have addresses from a pool with these settings.
+    fn running(pool: Value) -> Cluster {
+        Cluster::new("v3.32.1")
+            .node("a")
+            .labelled("zone", "a")
+            .pool("p", "10.0.0.0/24")
+            .spec(pool)
+            .used("10.0.0.0/29", "a", 2)
+    }
+
+    fn of_type(cluster: Cluster, name: &str) -> Cluster {
+        cluster.change("ClusterInformation", json!({"spec": {"clusterType": name}}))
+    }
+
+    /// Returns the labels and values of the samples that are not 0.
+    fn raised(cluster: &Cluster) -> Vec<String> {
+        let dump = dumps::file(&json!({"items": cluster.complete().0}).to_string());
+        let config = OperatorConfig::default();
+        let mut session =
+            Session::load(&[dump.path().into()], &[], &config, &mut |_| {}).expect("a dump");
+        session.fast_forward(start());
+        let policy = session.operator.policy();
+        let recent = VecDeque::new();
+        let state = session
+            .operator
+            .snapshot(&policy, Now::both(start()), &recent);
+        let text = Rooms::count(&state).expect("all objects").samples().text();
+        text.lines()
+            .filter_map(|line| line.strip_prefix("ipam_pods_without_pool"))
+            .filter(|sample| !sample.ends_with(" 0"))
+            .map(Into::into)
+            .collect()
+    }
+
+    #[test]
+    fn a_disabled_pool_counts_only_with_a_stuck_pod() {
+        let disabled = running(json!({"disabled": true}));
+        assert_eq!(raised(&disabled), [""; 0]);
+        let stuck = disabled.waiting("web", "a");
+        assert_eq!(raised(&stuck), ["{ip_version=\"4\"} 1"]);
+        let young = stuck.with(json!({"metadata": {"creationTimestamp": start().to_rfc3339()}}));
+        assert_eq!(raised(&young), [""; 0]);
+    }
+
+    #[test]
+    fn a_selector_that_matches_no_node_counts() {
+        let cluster = running(json!({"nodeSelector": "zone == 'typo'"})).waiting("web", "a");
+        assert_eq!(raised(&cluster), ["{ip_version=\"4\"} 1"]);
+    }
+
+    #[test]
+    fn a_family_counts_only_if_it_is_required() {
+        let cluster = running(json!({}))
+            .pool("balancers", "fd00::/120")
+            .spec(json!({"allowedUses": ["LoadBalancer"]}))
+            .waiting("web", "a");
+        assert_eq!(raised(&cluster), [""; 0]);
+        let tigera = of_type(cluster, "k8s,operator,kdd");
+        assert_eq!(raised(&tigera), ["{ip_version=\"6\"} 1"]);
+    }
+
+    #[test]
+    fn requested_pools_one_unlabelled_node_and_canal_do_not_count() {
+        let canal = Cluster::new("v3.32.1")
+            .node("a")
+            .spec(json!({"podCIDR": "10.0.0.0/25"}))
+            .pool("p", "10.0.0.0/24")
+            .disabled()
+            .pod("db", "a", "10.0.0.2");
+        for cluster in [
+            running(json!({"assignmentMode": "Manual"})),
+            running(json!({"nodeSelector": "!all()"})),
+            running(json!({"nodeSelector": "zone == 'a'"})),
+            of_type(canal, "k8s,canal,kdd"),
+        ] {
+            let cluster = cluster.node("b").waiting("web", "a").waiting("job", "b");
+            assert_eq!(raised(&cluster), [""; 0], "{:?}", cluster.0);
+        }
+    }
+}

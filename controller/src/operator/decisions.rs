@@ -60,3 +60,42 @@ fn allocation(row: &Row<BlockKind>, ordinal: u16) -> Option<Identity> {
         entry: entry.fingerprint(),
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use chrono::TimeDelta;
+    use ipam::StoreError;
+    use ipam_accounting::facts::{Lookup, PodFacts};
+    use ipam_objects::Update;
+    use ipam_tests::faulty::{Faulty, row_name};
+
+    use super::*;
+    use crate::operator::tests::{LEAK, Loop};
+    use crate::state::policy::Mode;
+
+    #[tokio::test]
+    async fn a_refused_read_is_shown_until_a_retry_succeeds() {
+        let mut test = Loop::new(LEAK, |config| config.mode = Mode::Audit);
+        test.pass().await;
+        let block = row_name::<BlockKind>(&"10.0.0.0/30".parse().expect("a CIDR"));
+        test.store
+            .fail_reading(block, StoreError::Forbidden("no".into()));
+        let mut pod = PodFacts::default();
+        pod.ips.push("10.0.0.0".parse().expect("an address"));
+        let returned = Update::Pod("ns".into(), "p0".into(), Lookup::Seen(pod));
+        test.operator.view.apply(&returned);
+        test.pass().await;
+        assert!(test.shows_failed_read());
+        let metrics = test.context.observer.page.text();
+        assert!(
+            metrics.contains("{action=\"confirm\",class=\"forbidden\"} 1"),
+            "{metrics}"
+        );
+
+        test.store = Faulty::new(test.memory.clone());
+        test.later(TimeDelta::seconds(16));
+        test.pass().await;
+        assert!(!test.shows_failed_read());
+        assert_eq!(test.operator.ledger.decisions.counts.contradicted, 1);
+    }
+}

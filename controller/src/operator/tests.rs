@@ -23,6 +23,8 @@ use crate::config::file::FollowedConfig;
 use crate::execute::guard::Refusal;
 use crate::execute::recheck::NoRecheck;
 use crate::leadership::Leadership;
+use crate::observe::diagnosis::Known;
+use crate::observe::status::PassSummary;
 use crate::operator::context::LoopGuard;
 use crate::state::ledger::PreviewedAction;
 use crate::state::policy::Mode;
@@ -187,6 +189,19 @@ impl Loop {
         );
     }
 
+    /// Returns whether the status page says that a read has failed. No write may count as refused.
+    pub(crate) fn shows_failed_read(&self) -> bool {
+        assert!(self.context.observer.counters.forbidden.is_empty());
+        let policy = self.operator.policy();
+        let state =
+            self.operator
+                .snapshot(&policy, self.context.clocks.both(), &self.context.recent);
+        !Known::of(&state, &PassSummary::default())
+            .facts()
+            .gaps
+            .is_empty()
+    }
+
     /// Advances the clock.
     pub(crate) fn later(&mut self, by: TimeDelta) {
         let now = self.context.clocks.both().steady + by;
@@ -345,12 +360,11 @@ async fn failed_audit_is_retried_after_five_minutes() {
         &mut test.context,
     );
     assert_eq!(test.next_audit(), Some(5));
-    assert!(test.context.observer.counters.forbidden.is_empty());
-    assert!(test.operator.index_repair.has_failed);
+    assert!(test.shows_failed_read());
     test.operator
         .index_repair
         .replace(Vec::new(), test.context.clocks.both());
-    assert!(!test.operator.index_repair.has_failed);
+    assert!(!test.shows_failed_read());
 }
 
 #[tokio::test(start_paused = true)]

@@ -398,3 +398,25 @@ fn suspects_are_reviewed_at_most_every_four_seconds() {
         assert_eq!(found, confirmed, "after {seconds} s");
     }
 }
+
+#[test]
+fn a_refused_read_is_shown_until_a_retry_succeeds() {
+    let (mut test, _) = operator();
+    let due_in = |test: &mut Loop, seconds| {
+        test.later(TimeDelta::seconds(seconds));
+        test.operator
+            .due_suspects(test.context.clocks.both().steady)
+    };
+    due_in(&mut test, 0);
+    let survey = due_in(&mut test, 600).expect("a read");
+    let read: Vec<IpAddr> = addresses(&survey.cases).collect();
+    let refused = AdoptionStep::Read(read.clone(), Err(StoreError::Forbidden("no".into())));
+    test.operator
+        .adoption_step_done(Ok(refused), &test.feed, &mut test.context);
+    assert!(due_in(&mut test, 4).is_none());
+    let survey = due_in(&mut test, 12).expect("a retry");
+    assert!(test.shows_failed_read());
+    test.operator
+        .observe_suspects(&read, &survey, &mut test.context.observer);
+    assert!(!test.shows_failed_read());
+}

@@ -30,6 +30,18 @@ fn running(name: &str) -> Value {
             "containerStatuses": [{"state": {"running": {}}}]}})
 }
 
+/// Returns a pod. If its name starts with `u0`, its status is left over from before a reboot.
+fn rebooted(name: &str) -> Value {
+    let mut pod = running(name);
+    if name.starts_with("u0") {
+        pod["metadata"]["annotations"] = json!({"cni.projectcalico.org/podIPs": "10.0.0.99/32"});
+        pod["status"]["containerStatuses"] = json!([{"state": {"waiting": {}}}]);
+        pod["status"]["conditions"] =
+            json!([{"type": "PodReadyToStartContainers", "status": "False"}]);
+    }
+    pod
+}
+
 /// Returns a cluster in which `users` pods report each of `count` addresses from 10.0.0.10 on.
 fn conflicts(count: usize, users: usize) -> String {
     let mut script = format!("{QUIET}\n");
@@ -85,6 +97,11 @@ impl Run {
         std::mem::take(&mut self.paths.lock().unwrap())
     }
 
+    fn delete(&mut self, pod: &str) {
+        let gone = Update::Pod("ns".into(), pod.into(), Lookup::Absent);
+        self.test.operator.view.apply(&gone);
+    }
+
     fn found(&self) -> Vec<String> {
         let findings = self.test.operator.index_repair.findings();
         findings
@@ -124,8 +141,8 @@ async fn reads_back_off_and_a_conflict_ends_without_one() {
     assert!(reads[3] >= 168, "{reads:?}");
     assert_eq!(run.found(), ["used-twice 10.0.0.10"]);
 
-    let gone = Update::Pod("ns".into(), "u1-10".into(), Lookup::Absent);
-    run.test.operator.view.apply(&gone);
+    run.delete("u0-10");
+    run.delete("u1-10");
     assert_eq!(run.after(3).await, [""; 0]);
     assert_eq!(run.found(), [""; 0]);
 }
@@ -151,18 +168,7 @@ async fn an_address_of_many_pods_is_confirmed_without_a_list() {
 
 #[tokio::test]
 async fn the_stale_status_of_a_pod_after_a_reboot_is_no_conflict() {
-    let rebooted = |name: &str| {
-        let mut pod = running(name);
-        if name.starts_with("u0") {
-            pod["metadata"]["annotations"] =
-                json!({"cni.projectcalico.org/podIPs": "10.0.0.99/32"});
-            pod["status"]["containerStatuses"] = json!([{"state": {"waiting": {}}}]);
-            pod["status"]["conditions"] =
-                json!([{"type": "PodReadyToStartContainers", "status": "False"}]);
-        }
-        Some(pod)
-    };
-    let mut run = Run::new(&conflicts(1, 2), rebooted).await;
+    let mut run = Run::new(&conflicts(1, 2), |name| Some(rebooted(name))).await;
     assert!(!run.after(21).await.is_empty());
     assert_eq!(run.found(), [""; 0]);
 }
@@ -188,4 +194,30 @@ async fn a_failed_read_is_reported_and_repeated_and_gives_no_all_clear() {
     assert_eq!(log.lines("cannot confirm address conflicts").len(), 1);
     assert!(!run.after(21).await.is_empty());
     assert!(!run.test.operator.view.conflicts.is_checked());
+    assert!(run.test.shows_failed_read());
+
+    let permitted = Run::new(QUIET, |name| Some(running(name))).await;
+    run.test
+        .feed
+        .cluster
+        .clone_from(&permitted.test.feed.cluster);
+    run.after(31).await;
+    assert_eq!(run.found(), ["used-twice 10.0.0.10"]);
+    assert!(!run.test.shows_failed_read());
+}
+
+#[tokio::test]
+async fn a_conflict_outlasts_the_owner_only_for_a_pod_that_really_uses_the_address() {
+    for (stranger, expected) in [("u0-10", &[][..]), ("u1-10", &["used-twice 10.0.0.10"])] {
+        let script = format!(
+            "{QUIET}\nblock 10.0.0.8/30 a .2=h:ns/job-10@a\n\
+             pod ns/job-10 on a ips 10.0.0.10\npod ns/{stranger} on a ips 10.0.0.10"
+        );
+        let mut run = Run::new(&script, |name| Some(rebooted(name))).await;
+        assert!(!run.after(21).await.is_empty());
+        assert_eq!(run.found(), expected);
+        run.delete("job-10");
+        assert!(!run.after(21).await.is_empty());
+        assert_eq!(run.found(), expected);
+    }
 }
