@@ -7,6 +7,7 @@ use ipam::Row;
 use ipam::audit::{AnyFinding, AnyFindingKind, FindingKind, IpamScope, ObjectName};
 use ipam::capacity::{Capacity, Survey};
 use ipam::model::{Config, PoolKind};
+use ipam_accounting::Inventory;
 use ipam_accounting::inventory::Trust;
 use ipam_diagnosis::{
     Area, Breaker, Condition, Diagnosis, Facts, Fate, Forecast, Gap, Health, Lock,
@@ -181,18 +182,9 @@ fn findings(state: &StateSnapshot<'_>) -> Option<Vec<AnyFinding>> {
     let audit = state.index_repair;
     let cache = &state.view.cache;
     let kind = AnyFindingKind::Basic(FindingKind::UsedUnallocated);
-    // Such a finding would hide a conflict at its address, which counts as its symptom.
-    let is_outdated = |finding: &AnyFinding| {
-        finding.kind == kind
-            && finding
-                .object
-                .name
-                .parse()
-                .is_ok_and(|ip| is_allocated(cache, ip))
-    };
     let mut all: Vec<_> = audit
         .findings()
-        .filter(|f| !is_outdated(f))
+        .filter(|f| f.kind != kind || is_still_unallocated(f, cache))
         .cloned()
         .collect();
     // An address may have changed hands since the last review.
@@ -206,6 +198,20 @@ fn findings(state: &StateSnapshot<'_>) -> Option<Vec<AnyFinding>> {
         }
     }
     (audit.at.is_some() || !all.is_empty()).then_some(all)
+}
+
+/// Returns whether a user that a finding names still lacks an allocation. An outdated finding would
+/// hide a conflict at its address, or blame a later pod that is just ending.
+fn is_still_unallocated(finding: &AnyFinding, cache: &Inventory) -> bool {
+    let Ok(ip) = finding.object.name.parse() else {
+        return true;
+    };
+    let has_pod = finding
+        .pods
+        .iter()
+        .filter_map(|(namespace, name)| cache.pod_id(namespace, name))
+        .any(|named| cache.reporters(ip).any(|pod| pod == named));
+    !is_allocated(cache, ip) && (has_pod || !cache.node_reporters(ip).is_empty())
 }
 
 fn lock(view: &View) -> Lock {
