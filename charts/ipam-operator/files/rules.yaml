@@ -10,10 +10,10 @@ groups:
     record: ippool:ipam_fill:ratio
   - alert: IPAMNoAddressesLeft
     annotations:
-      description: All IP pools that pods use by default are full, so new pods are stuck in ContainerCreating. Run `ipamctl doctor` to see how to free or add addresses.
+      description: All IP pools that pods use by default are full, or no node has such a pool, so new pods are stuck in ContainerCreating. Run `ipamctl doctor` to see how to free or add addresses.
       runbook_url: docs/runbooks.md#ipamnoaddressesleft
       summary: No IPv{{ $labels.ip_version }} addresses are left for pods{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}.
-    expr: sum without (ippool) (max without (instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (ipam_ippool_available{job="ipam-operator"} or on (cluster, namespace) last_over_time(ipam_ippool_available{job="ipam-operator"}[2m])) * on (cluster, ippool) group_left (ip_version) group by (cluster, ippool, ip_version) (max without (instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (ipam_ippool_info{job="ipam-operator", assignment_mode="Automatic", allowed_uses=~"(.*,)?Workload(,.*)?"} or on (cluster, namespace) last_over_time(ipam_ippool_info{job="ipam-operator", assignment_mode="Automatic", allowed_uses=~"(.*,)?Workload(,.*)?"}[2m]))) and on (cluster, ippool) max without (instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (ipam_ippool_allocatable{job="ipam-operator"} or on (cluster, namespace) last_over_time(ipam_ippool_allocatable{job="ipam-operator"}[2m])) == 1) == 0
+    expr: sum without (ippool) (max without (instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (ipam_ippool_available{job="ipam-operator"} or on (cluster, namespace) last_over_time(ipam_ippool_available{job="ipam-operator"}[2m])) * on (cluster, ippool) group_left (ip_version) group by (cluster, ippool, ip_version) (max without (instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (ipam_ippool_info{job="ipam-operator", assignment_mode="Automatic", allowed_uses=~"(.*,)?Workload(,.*)?"} or on (cluster, namespace) last_over_time(ipam_ippool_info{job="ipam-operator", assignment_mode="Automatic", allowed_uses=~"(.*,)?Workload(,.*)?"}[2m]))) and on (cluster, ippool) max without (instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (ipam_ippool_allocatable{job="ipam-operator"} or on (cluster, namespace) last_over_time(ipam_ippool_allocatable{job="ipam-operator"}[2m])) == 1) == 0 or max without (instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (ipam_pods_without_pool{job="ipam-operator"} or on (cluster, namespace) last_over_time(ipam_pods_without_pool{job="ipam-operator"}[2m])) > 0
     for: 5m
     labels:
       severity: critical
@@ -22,7 +22,7 @@ groups:
       description: '{{ $value }} {{ if eq $value 1.0 }}address is{{ else }}addresses are{{ end }} in use more than once, or by a pod or node other than the owner ({{ $labels.kind }}). Traffic may reach the wrong pod. Run `ipamctl doctor` to see which pods to restart.'
       runbook_url: docs/runbooks.md#ipamaddressconflict
       summary: Several pods or nodes{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }} may be using the same IP address.
-    expr: max without (instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (ipam_findings{job="ipam-operator", kind=~"used-by-other|used-twice|node-address-used"} or last_over_time(ipam_findings{job="ipam-operator", kind=~"used-by-other|used-twice|node-address-used"}[2m])) > 0
+    expr: max without (instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (ipam_findings{job="ipam-operator", kind=~"used-by-other|used-twice|node-address-used|tunnel-duplicate"} or last_over_time(ipam_findings{job="ipam-operator", kind=~"used-by-other|used-twice|node-address-used|tunnel-duplicate"}[2m])) > 0 or (max without (instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (max_over_time(ipam_findings{job="ipam-operator", kind="used-by-other"}[3m])) > 0 and on (cluster, namespace) max without (instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (ipam_findings{job="ipam-operator", kind=~"used-twice|tunnel-duplicate"} or last_over_time(ipam_findings{job="ipam-operator", kind=~"used-twice|tunnel-duplicate"}[2m])) > 0)
     for: 2m
     labels:
       severity: critical
@@ -175,7 +175,7 @@ groups:
       description: Some IPAM objects do not match each other, or do not match the addresses that pods and nodes report. Running pods are usually not affected. Run `ipamctl doctor` to see the causes and fixes.
       runbook_url: docs/runbooks.md#ipamfindings
       summary: The consistency check found {{ $value }} IPAM {{ if eq $value 1.0 }}inconsistency{{ else }}inconsistencies{{ end }}{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }} ({{ $labels.kind }}).
-    expr: max without (instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (ipam_findings{job="ipam-operator", severity=~"warning|error", kind!~"used-by-other|used-twice|node-address-used"} or last_over_time(ipam_findings{job="ipam-operator", severity=~"warning|error", kind!~"used-by-other|used-twice|node-address-used"}[2m])) > 0
+    expr: max without (instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (ipam_findings{job="ipam-operator", severity=~"warning|error", kind!~"used-by-other|used-twice|node-address-used|tunnel-duplicate"} or last_over_time(ipam_findings{job="ipam-operator", severity=~"warning|error", kind!~"used-by-other|used-twice|node-address-used|tunnel-duplicate"}[2m])) > 0
     for: 3h
     labels:
       severity: warning
@@ -244,7 +244,7 @@ groups:
       severity: warning
   - alert: IPAMMassDeparture
     annotations:
-      description: 'ipam-operator will release the addresses of these nodes when the leak grace period ends, even if this alert resolves first. Run `kubectl get nodes`. If the nodes were deleted by mistake, set `paused: true` in the ipam-operator configuration before the grace period ends.'
+      description: 'The addresses of the first deleted nodes may already be released. ipam-operator will release the others when the leak grace period ends, even if this alert resolves first. Run `kubectl get nodes`. If the nodes were deleted by mistake, set `paused: true` in the ipam-operator configuration before the grace period ends, restart their kubelets, and run `ipamctl doctor`.'
       runbook_url: docs/runbooks.md#ipammassdeparture
       summary: Many nodes{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }} were deleted within a short time.
     expr: max without (instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (ipam_operator_condition{job="ipam-operator", condition="MassDeparture"} or last_over_time(ipam_operator_condition{job="ipam-operator", condition="MassDeparture"}[2m])) == 1
@@ -301,7 +301,7 @@ groups:
       description: The affected addresses and blocks have not been released. ipam-operator keeps retrying with backoff. To find the cause, run `kubectl -n ipam-operator logs -l app.kubernetes.io/name=ipam-operator --tail=-1 --ignore-errors | grep 'action failed'`.
       runbook_url: docs/runbooks.md#ipamoperatorreleasesfailing
       summary: ipam-operator actions{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }} keep failing ({{ $labels.class }}).
-    expr: sum without (action, instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (increase(ipam_gc_failures_total{job="ipam-operator", class!="forbidden", action!="audit"}[15m])) > 0
+    expr: sum without (action, instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (increase(ipam_gc_failures_total{job="ipam-operator", class!="forbidden", action!~"audit|confirm"}[15m])) > 0
     for: 30m
     labels:
       severity: warning
@@ -312,6 +312,15 @@ groups:
       summary: The IPAM consistency check{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }} keeps failing.
     expr: sum without (class, instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (increase(ipam_gc_failures_total{job="ipam-operator", action="audit"}[1h])) > 0
     for: 90m
+    labels:
+      severity: warning
+  - alert: IPAMOperatorReadsFailing
+    annotations:
+      description: An address may be in conflict, unallocated, or wrongly classified as leaked, but the operator cannot read its objects. Run `ipamctl doctor` to check the cluster, and search the operator's log for "cannot confirm".
+      runbook_url: docs/runbooks.md#ipamoperatorreadsfailing
+      summary: ipam-operator{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }} cannot confirm a possible problem with an address.
+    expr: sum without (action, class, instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (increase(ipam_gc_failures_total{job="ipam-operator", action="confirm"}[10m])) > 0
+    for: 15m
     labels:
       severity: warning
   - alert: IPAMOperatorConfigRejected
@@ -375,6 +384,24 @@ groups:
       summary: ipam-operator{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }} is not releasing leaked addresses on existing nodes.
     expr: max without (instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (ipam_operator_condition{job="ipam-operator", condition="ReclaimingDisabled"} or last_over_time(ipam_operator_condition{job="ipam-operator", condition="ReclaimingDisabled"}[2m])) == 1
     for: 15m
+    labels:
+      severity: warning
+  - alert: IPAMNoCollectorActive
+    annotations:
+      description: '{{ $value }} leaked {{ if eq $value 1.0 }}address is{{ else }}addresses are{{ end }} past the grace period, but ipam-operator is in audit mode and Calico''s garbage collection is off. An upgrade may have reset the mode. Run `ipamctl check --only leaked` to review the leaks, then set `config.mode: enforce` in your values file, or turn Calico''s garbage collection back on.'
+      runbook_url: docs/runbooks.md#ipamnocollectoractive
+      summary: Nothing is releasing leaked addresses{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}.
+    expr: sum without (ippool, state) (max without (instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (ipam_gc_leaks{job="ipam-operator", state="audit"} or on (cluster, namespace) last_over_time(ipam_gc_leaks{job="ipam-operator", state="audit"}[2m]))) > 0 and on (cluster, namespace) max without (instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (ipam_operator_condition{job="ipam-operator", condition="OtherCollectorActive"} or last_over_time(ipam_operator_condition{job="ipam-operator", condition="OtherCollectorActive"}[2m])) == 0 unless on (cluster) max without (instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (ipam_operator_mode{job="ipam-operator", mode="enforce"} or last_over_time(ipam_operator_mode{job="ipam-operator", mode="enforce"}[2m])) == 1
+    for: 30m
+    labels:
+      severity: warning
+  - alert: IPAMOtherCollectorReturned
+    annotations:
+      description: calico-kube-controllers ignores ipam-operator's pause, circuit breaker and opt-outs. An upgrade of Calico may have restored its settings. Run `kubectl get deploy -A -l k8s-app=calico-kube-controllers` to find the Deployment, then disable its IPAM garbage collection in the manifest that you apply.
+      runbook_url: docs/runbooks.md#ipamothercollectorreturned
+      summary: Calico's garbage collection{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }} has been turned on again.
+    expr: max without (instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (ipam_operator_condition{job="ipam-operator", condition="OtherCollectorActive"} or last_over_time(ipam_operator_condition{job="ipam-operator", condition="OtherCollectorActive"}[2m])) == 1 and on (cluster, namespace) max without (instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (ipam_operator_mode{job="ipam-operator", mode="enforce"} or last_over_time(ipam_operator_mode{job="ipam-operator", mode="enforce"}[2m])) == 1 and on (cluster, namespace) count_over_time((group by (cluster, namespace) (ipam_operator_condition{job="ipam-operator", condition="OtherCollectorActive"} == 0 and ignoring (condition) ipam_operator_condition{job="ipam-operator", condition="Synced"} == 1 and ignoring (condition) ipam_operator_leader{job="ipam-operator"} == 1))[24h:1m]) >= 30
+    for: 5m
     labels:
       severity: warning
   - alert: IPAMOtherCollectorActive

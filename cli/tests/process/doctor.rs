@@ -54,18 +54,21 @@ fn leaks_need_a_person_unless_the_operator_releases_them() {
     assert_eq!(found.needs(&[]).area("leaks"), "attention");
     found.reports(&["leaks"]).worded(&wording);
     assert_eq!(found.commands(), [""; 0]);
-    for config in [
-        "mode: audit",
-        "mode: enforce\npaused: true",
-        "mode: enforce\ngc: {leakGracePeriod: 0s}",
-        "mode: enforce\nbrake: {minAddresses: 3, maxShare: 0.2}",
+    let release = "ipamctl release --all-leaked --config=";
+    for (config, fix) in [
+        ("mode: audit", release),
+        ("mode: enforce\npaused: true", release),
+        ("mode: enforce\ngc: {leakGracePeriod: 0s}", release),
+        (
+            "mode: enforce\nbrake: {minAddresses: 3, maxShare: 0.2}",
+            "helm upgrade ",
+        ),
     ] {
         let found = with_operator(&cluster, config);
         found.needs(&["leaks"]).worded(&wording);
         let commands = found.commands();
         assert_eq!(commands.len(), 1, "{commands:?}");
-        let release = "ipamctl release --all-leaked --config=";
-        assert!(commands[0].starts_with(release), "{commands:?}");
+        assert!(commands[0].starts_with(fix), "{commands:?}");
     }
     let just_below = "mode: enforce\nbrake: {minAddresses: 3, maxShare: 0.3}";
     with_operator(&cluster, just_below).needs(&[]);

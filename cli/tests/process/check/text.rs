@@ -93,10 +93,10 @@ fn the_totals_count_all_verdicts_and_the_remedy_keeps_to_the_filters() {
 #[test]
 fn the_remedy_for_leaks_counts_in_the_mode_and_the_circuit_breaker() {
     let wording = wording!();
-    for (mode, blocks, is_for_the_user) in [
-        ("audit", 1, true),
-        ("enforce", 1, false),
-        ("enforce", 15, true),
+    for (mode, blocks, fix) in [
+        ("audit", 1, Some("ipamctl release")),
+        ("enforce", 1, None),
+        ("enforce", 15, Some("helm upgrade")),
     ] {
         let config = config(&format!("mode: {mode}"));
         let file = dump(&leaky(blocks).0);
@@ -106,7 +106,9 @@ fn the_remedy_for_leaks_counts_in_the_mode_and_the_circuit_breaker() {
             None,
         );
         wording.add(&text);
-        assert_eq!(text.contains("ipamctl release"), is_for_the_user, "{text}");
+        for command in ["ipamctl release", "helm upgrade"] {
+            assert_eq!(text.contains(command), fix == Some(command), "{text}");
+        }
     }
 }
 
