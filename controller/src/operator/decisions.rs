@@ -1,20 +1,14 @@
 //! Confirms that a decision of audit mode was contradicted.
 
-use chrono::TimeDelta;
-use ipam::error::chain;
 use ipam::model::BlockKind;
 use ipam::{BlockCidr, Datastore, Row, Table};
 use ipam_accounting::Time;
 
-use crate::execute::event::ActionKind;
 use crate::execute::report::{Failure, PassReport};
 use crate::state::decisions::{Decisions, Identity};
 
 /// Maximum number of blocks that one pass reads.
 const MAX_READS: usize = 16;
-
-/// Pause after a block could not be read.
-const RETRY: TimeDelta = TimeDelta::seconds(30);
 
 /// Reads the blocks in which the address of a decision was reported, and adds the contradicted
 /// decisions to the report. Without such a block, it sends no request.
@@ -24,7 +18,7 @@ pub(super) async fn confirm_contradictions(
     now: Time,
     report: &mut PassReport,
 ) {
-    if decisions.retry_at.is_some_and(|at| now < at) {
+    if !decisions.read.may_start(now) {
         return;
     }
     for _ in 0..MAX_READS {
@@ -46,15 +40,11 @@ pub(super) async fn confirm_contradictions(
                 decisions.confirm(block, |_| None);
             }
             Err(e) => {
-                decisions.retry_at = Some(now + RETRY);
-                report.failures.push(Failure {
-                    action: ActionKind::Audit,
-                    class: e.class(),
-                    text: format!(
-                        "cannot read block {block} to check a decision of audit mode: {}",
-                        chain(&e)
-                    ),
-                });
+                decisions.read.fail([block], now);
+                let what = format!("a decision of audit mode in block {block}");
+                report
+                    .failures
+                    .push(Failure::unconfirmed(&what, e.class(), &e));
                 return;
             }
         }
@@ -69,4 +59,43 @@ fn allocation(row: &Row<BlockKind>, ordinal: u16) -> Option<Identity> {
         seq: row.value.seq_of(ordinal),
         entry: entry.fingerprint(),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use chrono::TimeDelta;
+    use ipam::StoreError;
+    use ipam_accounting::facts::{Lookup, PodFacts};
+    use ipam_objects::Update;
+    use ipam_tests::faulty::{Faulty, row_name};
+
+    use super::*;
+    use crate::operator::tests::{LEAK, Loop};
+    use crate::state::policy::Mode;
+
+    #[tokio::test]
+    async fn a_refused_read_is_shown_until_a_retry_succeeds() {
+        let mut test = Loop::new(LEAK, |config| config.mode = Mode::Audit);
+        test.pass().await;
+        let block = row_name::<BlockKind>(&"10.0.0.0/30".parse().expect("a CIDR"));
+        test.store
+            .fail_reading(block, StoreError::Forbidden("no".into()));
+        let mut pod = PodFacts::default();
+        pod.ips.push("10.0.0.0".parse().expect("an address"));
+        let returned = Update::Pod("ns".into(), "p0".into(), Lookup::Seen(pod));
+        test.operator.view.apply(&returned);
+        test.pass().await;
+        assert!(test.shows_failed_read());
+        let metrics = test.context.observer.page.text();
+        assert!(
+            metrics.contains("{action=\"confirm\",class=\"forbidden\"} 1"),
+            "{metrics}"
+        );
+
+        test.store = Faulty::new(test.memory.clone());
+        test.later(TimeDelta::seconds(16));
+        test.pass().await;
+        assert!(!test.shows_failed_read());
+        assert_eq!(test.operator.ledger.decisions.counts.contradicted, 1);
+    }
 }
