@@ -310,8 +310,8 @@ impl TestCluster {
             ticks.tick().await;
             self.assert_observed();
             if started.elapsed() >= DEADLINE {
-                let mut found = self.agents().unused_faults();
-                found.extend(self.checker().finish());
+                let mut found = self.checker().errors();
+                found.extend(self.agents().unused_faults());
                 panic!("{what}: not within {DEADLINE:?}: {found:#?}");
             }
         }

@@ -32,7 +32,7 @@ use super::writes::{Write, WrittenKind};
 
 /// Pause before a failed call of the plugin is repeated with a new sandbox.
 const RETRY: Duration = Duration::from_secs(1);
-/// Maximum number of pods that the kubelets work on at the same time. Without a limit, the requests
+/// Maximum number of sandboxes that start or end at the same time. Without a limit, the requests
 /// for a thousand new pods would exceed their deadlines.
 const WORKERS: usize = 64;
 /// Annotation of a node whose kubelet and network plugin do not run.
@@ -277,7 +277,6 @@ impl Agents {
         loop {
             attempts.tick().await;
             let _turn = turn.lock().await;
-            let _working = self.workers.acquire().await;
             let Some(work) = self.next(&uid) else {
                 return;
             };
@@ -320,6 +319,7 @@ impl Agents {
         let reports = self.reports(name, uid);
         let sandbox = match work.step {
             Step::SetUp => {
+                let _working = self.workers.acquire().await;
                 // The observed object may lack the last writes of an earlier machine.
                 let pod = reports.read().await?;
                 if pod["status"]["podIPs"].is_array() {
@@ -348,6 +348,7 @@ impl Agents {
                 Sandbox::Up(network, Progress::Exited)
             }
             Step::TearDown(network) => {
+                let _working = self.workers.acquire().await;
                 self.tear_down(name, uid, network).await?;
                 Sandbox::Down
             }

@@ -129,7 +129,11 @@ impl TestCluster {
     /// Keeps all logs, and returns what they say about the objects that a message names.
     pub fn describe_failure(&self, message: &str) -> String {
         let history = std::mem::take(&mut self.checker().history);
-        let mut objects = history.concerned(message);
+        // Later lines may list what other scenarios have not finished yet.
+        let mut objects = history.concerned(message.lines().next().unwrap_or_default());
+        if objects.is_empty() {
+            objects = history.concerned(message);
+        }
         // The operator logs the namespace and the name of a pod in separate fields.
         let pods = objects
             .clone()
