@@ -259,9 +259,11 @@ fn adrift(state: &OperatorState, pod: &str, although: &str) -> Problem {
     let delete = changes::stop_operator(&state.namespace, pod);
     let evidence = "the pod still renews its Lease, so it may release addresses. Without a working \
         kubelet, the pod receives no configuration changes, not even a pause";
-    let withdraw = "if the pod is still the leader a minute later, set the Helm value \
-        config.mode=audit to revoke its permission to release addresses. Add the change to your \
-        values file too, or the next upgrade will undo it";
+    let withdraw = format!(
+        "if the pod is still the leader a minute later, set the Helm value \
+        config.mode=audit to revoke its permission to release addresses. {}",
+        changes::KEEP_IN_VALUES_FILE
+    );
     Problem {
         evidence: vec![evidence.into()],
         steps: vec![

@@ -270,9 +270,9 @@ alerts! {
         "Many nodes$cluster were deleted within a short time."
         "The addresses of the first deleted nodes may already be released. ipam-operator will \
          release the others when the leak grace period ends, even if this alert resolves first. \
-         Run `kubectl get nodes`. If the nodes were deleted by mistake, set `paused: true` in the \
-         ipam-operator configuration before the grace period ends, restart their kubelets, and \
-         run `ipamctl doctor`.";
+         Run `kubectl get nodes`. If the nodes were deleted by mistake, set `config.paused: true` in \
+         your values file and apply it before the grace period ends. Then restart their kubelets, \
+         and run `ipamctl doctor`.";
     IPAMOperatorClusterCheckFailed Warning "10m"
         "ipam_operator_condition{$sel, condition=~\"ClusterMatches|SelfCheck\"} == 0 and ignoring \
          (condition) ipam_operator_condition{$sel, condition=\"Synced\"} == 1"
@@ -354,8 +354,8 @@ alerts! {
         "M(ipam_operator_condition{condition=\"Paused\"}) == 1"
         "ipam-operator$cluster is still paused."
         "The operator does not release leaked addresses while it is paused, so pools may fill up. \
-         Run `ipamctl check --only leaked` to review the leaks, then remove `paused: true` from \
-         the ipam-operator configuration.";
+         Run `ipamctl check --only leaked` to review the leaks, then remove `config.paused` from \
+         your values file, and apply the file.";
     IPAMOperatorRestarting Warning "5m"
         "changes(process_start_time_seconds{$sel}[1h]) > 3"
         "ipam-operator$cluster keeps restarting."
@@ -375,9 +375,9 @@ alerts! {
         "ipam-operator$cluster is not releasing leaked addresses on existing nodes."
         "ipam-operator inherits a leak grace period of 0 from Calico's \
          KubeControllersConfiguration. This value disables these releases, so pools may fill up. \
-         Run `ipamctl check --only leaked` to list the leaked addresses. In the ipam-operator \
-         configuration, set `gc.leakGracePeriod` to `15m` to release them, or to `0s` to keep \
-         them.";
+         Run `ipamctl check --only leaked` to list the leaked addresses. In your values file, set \
+         `config.gc.leakGracePeriod` to at least Calico's previous period to release them, or to \
+         `0s` to keep them.";
     IPAMNoCollectorActive Warning "30m"
         "sum without (ippool, state) (M(ipam_gc_leaks{state=\"audit\"})) > 0 and on (cluster, \
          namespace) M(ipam_operator_condition{condition=\"OtherCollectorActive\"}) == 0 unless on \

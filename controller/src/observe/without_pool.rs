@@ -5,8 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ipam::capacity::by_name::serves_only_by_name;
 use ipam::capacity::{Limit, NodeRoom};
 use ipam::pools::Family;
+use ipam::{Pool, Use};
 use ipam_accounting::facts::{NodeId, PodFacts};
 use ipam_accounting::{Inventory, Time};
 
@@ -19,6 +21,25 @@ pub(super) struct PoolCoverage {
 }
 
 impl PoolCoverage {
+    /// Starts with the families whose pools are all meant to be requested by name. Until a pod has an
+    /// address from such a pool, the rooms of the nodes do not include it.
+    pub(super) fn new<'a>(pools: impl Iterator<Item = &'a Pool>) -> Self {
+        let mut by_name = BTreeSet::new();
+        let mut others = BTreeSet::new();
+        for pool in pools.filter(|pool| pool.allows(Use::Workload)) {
+            let Ok(cidr) = pool.cidr else { continue };
+            if serves_only_by_name(pool) && !pool.disabled {
+                by_name.insert(Family::of(cidr));
+            } else {
+                others.insert(Family::of(cidr));
+            }
+        }
+        Self {
+            served: &by_name - &others,
+            ..Self::default()
+        }
+    }
+
     /// Adds the room of a node for a family that its pods need.
     pub(super) fn add(&mut self, node: NodeId, family: Family, room: &NodeRoom) {
         if room.pools.is_empty() && matches!(room.limit, Limit::NoPool | Limit::Selector) {
@@ -145,6 +166,10 @@ mod tests {
             running(json!({"assignmentMode": "Manual"})),
             running(json!({"nodeSelector": "!all()"})),
             running(json!({"nodeSelector": "zone == 'a'"})),
+            Cluster::new("v3.32.1")
+                .node("a")
+                .pool("unused", "10.0.0.0/24")
+                .spec(json!({"assignmentMode": "Manual"})),
             of_type(canal, "k8s,canal,kdd"),
         ] {
             let cluster = cluster.node("b").waiting("web", "a").waiting("job", "b");

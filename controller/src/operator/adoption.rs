@@ -135,10 +135,13 @@ impl Operator {
     fn record_strangers(&mut self, read: &[IpAddr], cases: &[Case]) {
         let view = &mut self.view;
         for ip in read {
-            view.strangers.refute(*ip);
+            // A read drops an address whose allocation has changed, whoever uses it.
+            if view.unallocated.is_unchanged_since_read(*ip) {
+                view.strangers.refute(*ip);
+            }
         }
         for case in cases {
-            if case.is_unprotected() || case.holder.is_some() {
+            if case.is_unprotected() {
                 view.strangers.confirm(case.ip, &case.pods(), &view.cache);
             }
         }

@@ -174,6 +174,13 @@ impl Unallocated {
             .is_some_and(|suspect| suspect.is_adoptable)
     }
 
+    /// Returns whether an address has stayed unallocated since its last read began.
+    pub(crate) fn is_unchanged_since_read(&self, ip: IpAddr) -> bool {
+        self.suspects
+            .get(&ip)
+            .is_some_and(|suspect| suspect.next_read.is_some())
+    }
+
     /// Records that a read of the addresses `read` has confirmed `cases`, which are sorted by
     /// address. Returns those that were not confirmed before.
     pub(crate) fn record<'a>(&mut self, read: &[IpAddr], cases: &'a [Case]) -> Vec<&'a Case> {

@@ -26,8 +26,8 @@ impl Forecast<'_> {
             .map(|state| state.namespace.as_str())
             .filter(|namespace| !namespace.is_empty());
         let text = format!(
-            "permit the operator to release {leaks}, using the installed version of its chart. \
-             {KEEP_IN_VALUES_FILE}. See {}",
+            "permit the operator to release {leaks}. Fill in your Helm release and its installed \
+             chart. {KEEP_IN_VALUES_FILE}. Without the chart, or with GitOps, see {}",
             runbooks::PERMIT
         );
         let step = Step::run(text, changes::permit(None, namespace, &values));

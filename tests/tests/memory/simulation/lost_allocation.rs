@@ -214,3 +214,24 @@ fn an_address_is_reported_exactly_while_its_user_does_not_own_it() {
         }
     }
 }
+
+#[test]
+fn an_allocation_during_a_later_read_does_not_end_the_report() {
+    let mut run = Run::new(0);
+    run.say(&format!("pod ns/db on a ips {ADDRESS}"));
+    run.loss = Some(Loss::default());
+    for _ in 0..DETECTION_SECONDS / TICK_SECONDS {
+        run.tick();
+    }
+    run.say("wait 20s");
+    let now = run.world.now();
+    let mut survey = run.world.operator.due_suspects(now).expect("a read");
+
+    // The read meets the allocation of a short-lived pod, and therefore drops the case.
+    run.advance_job();
+    let read = [survey.cases.remove(0).ip];
+    run.world
+        .operator
+        .observe_suspects(&read, &survey, World::default().observer());
+    run.check_page();
+}
