@@ -81,6 +81,21 @@ fn every_kind_of_finding_is_documented() {
     golden_tables("docs/reference/findings.md", &tables);
 }
 
+/// Returns the name of a kind, as a link if the manual has a section about it.
+fn linked_name(kind: ProblemKind) -> String {
+    let name = kind.as_str();
+    let section = match kind {
+        ProblemKind::BlockContainsNodes => "../runbooks.md#a-pool-over-another-network",
+        ProblemKind::DeletingPool => "../runbooks.md#restoring-a-pool",
+        ProblemKind::LimitWithoutStrictAffinity => "rules.md#invalid-ipam-configuration",
+        ProblemKind::ReadsLockedGroup => "../runbooks.md#during-the-migration-to-v3",
+        ProblemKind::SandboxNotRemoved => "../runbooks.md#sandboxes-that-cannot-be-removed",
+        ProblemKind::VmWithoutPool => "../runbooks.md#virtual-machines",
+        _ => return format!("`{name}`"),
+    };
+    format!("[`{name}`]({section})")
+}
+
 #[test]
 fn every_kind_of_problem_is_documented() {
     let source = std::fs::read_to_string(repo("diagnosis/src/problem/kind.rs")).expect("found");
@@ -89,7 +104,7 @@ fn every_kind_of_problem_is_documented() {
     let mut table = String::from("| Kind | Meaning |\n|---|---|\n");
     for kind in kinds {
         let meaning = doc_comment(&source, &format!("\n    {kind:?} = "));
-        let _ = writeln!(table, "| `{}` | {meaning} |", kind.as_str());
+        let _ = writeln!(table, "| {} | {meaning} |", linked_name(kind));
     }
     golden_tables("docs/reference/commands.md", &[("ProblemKind", table)]);
 }
