@@ -339,7 +339,7 @@ impl<'a> Forecast<'a> {
                 ". Alternatively, set `brake.allow` to permit the operator to release all leaks",
             ),
             Fate::Audit if self.breaker.is_none() => {
-                release(" manually until the operator runs with `mode: enforce`")
+                release(", which the operator does only with `mode: enforce`")
             }
             _ => release(""),
         };

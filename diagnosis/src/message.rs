@@ -59,15 +59,16 @@ pub(crate) fn of_plugin(message: &str) -> &str {
     error[..end.unwrap_or(error.len())].trim()
 }
 
-/// Returns whether an error comes from a network plugin.
+/// Returns whether an error comes from a network plugin or its IPAM.
 pub(crate) fn refers_to_plugin(error: &str) -> bool {
     let mut parts = BEGINNINGS.iter().chain(&OF_RUNTIMES);
-    parts.any(|part| error.contains(part))
+    parts.any(|part| error.contains(part)) || is_ipam_error(error) || lacks_calico_node(error)
 }
 
-/// Returns whether the runtime has timed out without a cause, as it does if a plugin hangs.
+/// Returns whether a sandbox has timed out without a cause, as it does if a plugin hangs.
 pub(crate) fn is_bare_timeout(error: &str) -> bool {
-    error.contains("desc = context deadline exceeded")
+    let (call, cause) = error.split_once("desc = ").unwrap_or_default();
+    cause.starts_with("context deadline exceeded") && !call.contains("KillContainerError")
 }
 
 /// Returns whether Calico's plugin misses the file that calico-node writes when it starts.

@@ -167,10 +167,16 @@ impl OperatorPresence {
             } else if !SHOWN_ELSEWHERE.contains(&name.as_str())
                 && !Condition::is_expected(name, !state.enforces)
             {
+                let cause = match name.as_str() {
+                    "ConfigAccepted" => {
+                        format!("the operator rejected its configuration: {message}")
+                    }
+                    _ => message.clone(),
+                };
                 problems.push(Problem {
                     needs_person: !PASSING.contains(&name.as_str()),
                     short_cause: format!("condition {name} is {is_true}"),
-                    ..problem(ProblemKind::OperatorCondition, message.clone())
+                    ..problem(ProblemKind::OperatorCondition, cause)
                 });
             }
         }

@@ -14,6 +14,7 @@ use crate::message::{
     is_ipam_error, lacks_calico_node, of_plugin, other_network, precedes_allocation,
     refers_to_plugin,
 };
+use crate::waiting::stall::is_recent;
 use crate::{Facts, Requests};
 
 /// Seconds after which an attempt to set up a sandbox has ended. By default, the kubelet gives up
@@ -97,6 +98,21 @@ impl Pod<'_> {
         self.failure().is_some_and(is_refusal) && self.has_failed_since_allocation(cache)
     }
 
+    /// Returns the last failure unless it is over. Other errors do not hide a recent one of a plugin.
+    fn current_failure<'e>(
+        &self,
+        all: &'e [SandboxFailure],
+        facts: &Facts<'_>,
+    ) -> Option<&'e SandboxFailure> {
+        let last = all.iter().max_by_key(|event| event.last);
+        let last_of_plugin = all
+            .iter()
+            .filter(|event| is_recent(facts, event.last) && refers_to_plugin(&event.message))
+            .max_by_key(|event| event.last);
+        let mut candidates = last_of_plugin.into_iter().chain(last);
+        candidates.find(|event| !self.has_overcome(event, facts))
+    }
+
     /// Returns whether a failure is over, or is that of another pod: a StatefulSet reuses names.
     ///
     /// A later allocation alone does not show that. If a step after Calico's fails, such as a second
@@ -167,8 +183,7 @@ pub(crate) fn waiting_pods<'a>(facts: &Facts<'a>, requests: Requests<'a>) -> Vec
         let node = facts.cache.node_facts(pod.node);
         pod.is_node_joining = node.is_some_and(|node| is_joining(&node.host, facts.now));
         pod.is_young = pod.facts.is_young(facts.now);
-        let event = history.and_then(|history| history.failure.as_ref());
-        pod.event = event.filter(|event| !pod.has_overcome(event, facts));
+        pod.event = history.and_then(|history| pod.current_failure(&history.failures, facts));
     }
     pods
 }

@@ -71,9 +71,11 @@ pub(crate) fn problem(facts: &Facts<'_>) -> Option<Problem> {
         "look for CNI plugin errors in the kubelet log on node {node}. Do not force the deletion \
          of these pods, because their sandboxes may still use their addresses"
     );
+    // The kubelet quotes the error of the runtime.
+    let error = of_plugin(&event.message).replace(['\\', '"'], "");
     Some(Problem {
         affected: Affected::of(failing.iter().map(|(_, pod)| facts.cache.pod_text(pod.id))),
-        evidence: vec![format!("Event: {}", of_plugin(&event.message))],
+        evidence: vec![format!("Event: {error}")],
         steps: vec![
             Step::run("check the pod's Events", describe),
             Step::see(read_log, runbooks::TEARDOWN),

@@ -20,7 +20,7 @@ use crate::args::InputArgs;
 use crate::assigner::AssignerArgs;
 use crate::known::Known;
 use crate::opt_outs::OptOutArgs;
-use crate::output::{CommandResult, OutputArgs};
+use crate::output::{CommandResult, OutputArgs, note};
 use crate::progress::Progress;
 use crate::snapshot::{About, Leaks, Loaded, Order, Read, Source};
 use crate::{Error, operator_state};
@@ -109,7 +109,12 @@ fn examine(args: &DoctorArgs, source: &InputArgs) -> Result<(String, Diagnosis),
     let findings = loaded.audit_and_confirm(now, false)?;
     loaded.prepare_advice()?;
     // Many users may not list Events.
-    let events = loaded.pod_events_with_teardowns().unwrap_or_default();
+    let events = loaded.pod_events_with_teardowns().unwrap_or_else(|error| {
+        note(format_args!(
+            "note: pod sandbox failures may go unnoticed, because Events cannot be read: {error}"
+        ));
+        None
+    });
     let _progress = Progress::new("simulating fixes");
     let known = Known::of(&loaded, now).with_requests(events)?;
     let mut facts = known.facts();

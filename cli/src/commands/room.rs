@@ -514,7 +514,10 @@ pub(crate) fn run(args: &RoomArgs) -> Result<CommandResult, Error> {
         let mut loaded = Loaded::read(args.common.input(), read)?;
         loaded.cache.set_time(Some(args.common.now()));
         loaded.note_scope();
-        let has_namespaces = args.is_about_all() && namespaces::read(&mut loaded)?;
+        // A namespace may request the pool of a node that seems to have none.
+        let lists_namespaces = args.namespace.is_none() && !loaded.is_narrow();
+        let were_listed = lists_namespaces && namespaces::read(&mut loaded)?;
+        let has_namespaces = args.is_about_all() && were_listed;
         let mut rooms = count(&loaded, args, has_namespaces)?;
         if loaded.is_narrow() && !rooms.remedies.is_empty() {
             note(
@@ -524,7 +527,7 @@ pub(crate) fn run(args: &RoomArgs) -> Result<CommandResult, Error> {
         } else if loaded.cluster.is_some() && !rooms.remedies.is_empty() {
             if rooms.remedies.iter().any(Remedy::releases) {
                 // Namespaces may opt out, and a pod that has just started may have looked leaked.
-                let kinds = if has_namespaces {
+                let kinds = if were_listed {
                     kinds.with(Kinds::NAMESPACES)
                 } else {
                     kinds
@@ -539,10 +542,6 @@ pub(crate) fn run(args: &RoomArgs) -> Result<CommandResult, Error> {
                     },
                 )?;
                 loaded.cache.set_time(Some(args.common.now()));
-            }
-            if !args.is_about_all() && args.namespace.is_none() {
-                // A namespace may request the pool of a node that seems to have none.
-                namespaces::read(&mut loaded)?;
             }
             loaded.prepare_advice()?;
             rooms = count(&loaded, args, has_namespaces)?;

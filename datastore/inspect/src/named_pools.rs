@@ -208,7 +208,9 @@ impl NamedPools {
 /// Returns the pools that namespaces, pods and CNI configurations request.
 pub fn requested_pools(requests: &PodRequests, calico: &Capabilities) -> RequestedPools {
     let mut requested = NamedPools::of(requests).requested();
+    let mut has_namespaces = true;
     for (group, _) in requests.groups() {
+        has_namespaces &= requests.namespaces().contains_key(&group.namespace);
         for key in POOLS {
             requested.add(&group.annotations.list(key));
         }
@@ -220,7 +222,7 @@ pub fn requested_pools(requests: &PodRequests, calico: &Capabilities) -> Request
             requested.add(config.pools.as_deref().unwrap_or_default());
         }
     }
-    requested.is_complete = true;
+    requested.is_complete = has_namespaces && default_network != CalicoConfig::Unread;
     requested
 }
 

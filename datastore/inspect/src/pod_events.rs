@@ -28,8 +28,8 @@ pub struct PodEvents(BTreeMap<(String, String), StartHistory>);
 /// The Events about the sandbox of one pod.
 #[derive(Clone, Debug, Default)]
 pub struct StartHistory {
-    /// The last failure to create the sandbox.
-    pub failure: Option<SandboxFailure>,
+    /// The failures to create the sandbox, in no particular order.
+    pub failures: Vec<SandboxFailure>,
     /// All Events, in no particular order.
     pub series: Vec<Series>,
 }
@@ -105,12 +105,8 @@ impl PodEvents {
         let key = (report.namespace.clone(), report.pod.clone());
         let history = self.0.entry(key).or_default();
         history.series.push(series);
-        let is_latest = history
-            .failure
-            .as_ref()
-            .is_none_or(|old| old.last < report.last);
-        if kind == SandboxEvent::SandboxFailed && is_latest {
-            history.failure = Some(report);
+        if kind == SandboxEvent::SandboxFailed {
+            history.failures.push(report);
         }
     }
 }

@@ -138,9 +138,9 @@ impl Remedies<'_> {
             ),
             Cause::ServiceGone => release_unowned(findings),
             Cause::NodeNotReady => vec![Step::run(
-"find out why the node is not ready",
-Command::kubectl("describe node").values(names(findings).iter().take(MAX_NAMES)),
-)],
+                "find out why the node is not ready",
+                Command::kubectl("describe node").values(names(findings).iter().take(MAX_NAMES)),
+            )],
             Cause::ReservedAllocated => vec![Step::say(
                 "no action is needed. The address will not be assigned again after its current \
                  owner releases it",

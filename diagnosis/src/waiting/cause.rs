@@ -261,13 +261,17 @@ impl Cause {
 
     /// Replaces a harmless cause if there is evidence that the pod gets no sandbox.
     pub(super) fn or_stall(self, facts: &Facts<'_>, pod: &Pod<'_>) -> Self {
+        let stalls = stalls(facts, pod);
+        let was_refused_last = pod.event.is_some_and(|event| {
+            let mut removals = stalls.iter().filter(|s| s.kind == SandboxEvent::KillFailed);
+            is_ipam_error(&event.message) && removals.all(|removal| removal.last < event.last)
+        });
         // Deleting a pod frees no fixed address while the plugin cannot remove sandboxes.
-        let is_unproven =
-            matches!(self, Self::OldSandbox(_)) && !pod.failure().is_some_and(is_ipam_error);
+        let is_unproven = matches!(self, Self::OldSandbox(_)) && !was_refused_last;
         if self.assess(facts, pod).needs_person && !is_unproven {
             return self;
         }
-        let Some(event) = stalls(facts, pod).iter().map(|series| series.kind).max() else {
+        let Some(event) = stalls.iter().map(|series| series.kind).max() else {
             return self;
         };
         let refusal = if let Self::HoldsAddress { refusal, .. } = self {

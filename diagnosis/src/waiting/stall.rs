@@ -4,11 +4,12 @@
 //! makes no new attempt and repeats only `SandboxChanged`.
 
 use chrono::TimeDelta;
+use ipam_accounting::Time;
 use ipam_inspect::pod_events::Series;
 use ipam_objects::pod_events::SandboxEvent;
 
 use crate::Facts;
-use crate::message::{is_bare_timeout, refers_to_plugin};
+use crate::message::{is_bare_timeout, lacks_calico_node, refers_to_plugin};
 use crate::pending::Pod;
 
 /// Time after which an Event has stopped. The kubelet writes a repeating one every five minutes.
@@ -20,23 +21,28 @@ const MIN_REPEATS: u64 = 3;
 /// Time for which an Event may repeat harmlessly, such as while calico-node starts after a reboot.
 pub(crate) const MIN_DURATION: TimeDelta = TimeDelta::minutes(3);
 
+/// Returns whether an Event that last occurred at this time may still repeat.
+pub(crate) fn is_recent(facts: &Facts<'_>, last: Option<Time>) -> bool {
+    last.is_some_and(|at| facts.now - at < MAX_SILENCE)
+}
+
 /// Returns the Events which show that a network step of a pod keeps failing.
 pub(crate) fn stalls<'a>(facts: &Facts<'a>, pod: &Pod<'_>) -> Vec<&'a Series> {
-    let is_recent = |series: &&Series| series.last.is_some_and(|at| facts.now - at < MAX_SILENCE);
     let events = facts.requests.and_then(|requests| requests.events);
     let history = events.and_then(|events| events.get(pod.namespace, pod.name));
     let all = history.map_or(&[][..], |history| &history.series);
-    let mut recent: Vec<_> = all.iter().filter(is_recent).collect();
-    let has_stated_cause = recent.iter().any(|series| {
-        series.kind == SandboxEvent::SandboxFailed && !is_bare_timeout(&series.message)
+    let mut recent: Vec<_> = all.iter().filter(|s| is_recent(facts, s.last)).collect();
+    let is_of_network = |error: &str| refers_to_plugin(error) || is_bare_timeout(error);
+    let has_other_cause = recent.iter().any(|series| {
+        let error = &series.message;
+        let is_expected = pod.is_node_joining && lacks_calico_node(error);
+        series.kind == SandboxEvent::SandboxFailed && (is_expected || !is_of_network(error))
     });
     recent.retain(|series| match series.kind {
         SandboxEvent::SandboxFailed => is_bare_timeout(&series.message),
-        SandboxEvent::KillFailed => refers_to_plugin(&series.message),
+        SandboxEvent::KillFailed => is_of_network(&series.message),
         // Only Calico's IPAM shows whether each new sandbox gets an address.
-        SandboxEvent::SandboxChanged => {
-            !has_stated_cause && facts.scope.of_node(pod.node).is_none()
-        }
+        SandboxEvent::SandboxChanged => !has_other_cause && facts.scope.of_node(pod.node).is_none(),
     });
     recent.retain(|series| repeats_without_progress(facts, pod, series));
     recent

@@ -187,3 +187,19 @@ async fn any_other_refused_list_ends_the_command() {
         assert!(message.contains(kind), "{kind}: {message}");
     }
 }
+
+#[tokio::test]
+async fn refused_events_are_mentioned_if_a_pod_is_terminating() {
+    let deleted = json!({"metadata": {"deletionTimestamp": "2020-01-01T00:00:00Z"}});
+    for (cluster, has_note) in [(roomy().change("Pod", deleted), true), (roomy(), false)] {
+        let cluster = cluster.complete();
+        let app = Router::new().fallback(move |uri: Uri| async move {
+            match uri.path() {
+                "/api/v1/events" => (StatusCode::FORBIDDEN, json!({"kind": "Status"}).to_string()),
+                path => response(&cluster, path),
+            }
+        });
+        let (_, err, _) = run_against(app, &["doctor"]).await;
+        assert_eq!(err.contains("Events cannot be read"), has_note, "{err}");
+    }
+}

@@ -24,7 +24,7 @@ fn needs(cluster: &Cluster, kinds: &[&str]) {
 fn a_selector_that_leaves_pods_without_a_pool_is_a_problem() {
     let mistyped = selecting("zone == 'a'");
     needs(&mistyped, &["no-pool-selects"]);
-    Diagnosed::of(&mistyped, &[]).mentions(&["zone == 'a'"]);
+    Diagnosed::of(&mistyped, &[]).mentions(&["zone == 'a'", "!all()"]);
 
     let with_requested_pool = mistyped
         .clone()
@@ -57,4 +57,16 @@ fn a_pool_that_is_requested_by_name_need_not_select_a_node() {
 fn a_pool_may_be_meant_for_a_node_group_that_is_scaled_to_zero() {
     let cluster = roomy().pool("gpu", "10.1.0.0/24");
     needs(&cluster.spec(json!({"nodeSelector": "has(gpu)"})), &[]);
+}
+
+#[test]
+fn a_namespace_that_was_not_read_may_request_the_pool() {
+    let renamed = json!({"metadata": {"name": "other"}});
+    let cluster = selecting("has(never)")
+        .complete()
+        .change("Namespace", renamed);
+    for command in ["doctor", "room"] {
+        let (items, _, _) = cluster.run(&[command, "--complete", "Pod"]);
+        assert!(!json!(items).to_string().contains("selects"), "{items:?}");
+    }
 }

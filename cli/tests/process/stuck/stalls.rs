@@ -151,6 +151,24 @@ fn a_timeout_is_a_problem_only_if_it_repeats_without_a_new_address() {
 }
 
 #[test]
+fn a_timeout_with_a_stated_cause_is_a_note() {
+    let error = format!("rpc error: desc = failed to get sandbox image: {TIMEOUT}");
+    doctor(repeating(waiting(), FAILED, &error)).needs(&[]);
+}
+
+#[test]
+fn a_later_error_does_not_hide_a_recent_one_of_the_plugin() {
+    let recent = repeating(waiting(), FAILED, &of_calico("EOF"));
+    let outdated = recent
+        .clone()
+        .with(json!({"lastTimestamp": at("20:20:20")}));
+    for later in [NO_RUNTIME, TIMEOUT] {
+        doctor(recent.clone().failing("w", later)).needs(&["sandbox-fails"]);
+        doctor(outdated.clone().failing("w", later)).needs(&[]);
+    }
+}
+
+#[test]
 fn the_note_about_an_unready_node_suggests_no_deletion() {
     let reporting = json!({"status": {"conditions": [{"type": "Ready", "status": "False"}]}});
     let cluster = roomy().change("Node", created("18:00:00"));

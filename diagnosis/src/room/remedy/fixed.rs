@@ -212,6 +212,11 @@ fn compare_labels(facts: &Facts<'_>, side: Side<'_>) -> Step {
         let others = quantity(more, "other pool does", "other pools do");
         comparisons.push(format!("{others} not match either"));
     }
+    if side.shortage.pods.is_empty() {
+        let by_name = "If a pool is only ever requested by name, give it the selector `!all()` or \
+            `assignmentMode: Manual`";
+        comparisons.push(by_name.into());
+    }
     let task = "find out which pool the pod should use and which label is missing";
     comparisons.insert(0, task.into());
     Step::say(comparisons.join(". "))

@@ -3,7 +3,7 @@
 use ipam_tests::lab::cluster::{Cluster, annotated};
 use serde_json::{Value, json};
 
-use super::{at, doctor, rebooted, repeating};
+use super::{FAILED, NO_RUNTIME, TIMEOUT, at, doctor, rebooted, repeating};
 use crate::support::cluster::text;
 use crate::support::diagnosed::Diagnosed;
 use crate::support::fixtures::{SandboxEvents as _, full};
@@ -72,6 +72,35 @@ fn a_pod_with_a_fixed_address_is_not_deleted_while_its_sandbox_stays() {
         // The kubelet creates a sandbox only after it has removed the last one.
         doctor(cluster.failing("w", &of_calico(ADDRESS_TAKEN))).needs(&["old-sandbox"]);
     }
+}
+
+#[test]
+fn an_earlier_refusal_does_not_outweigh_a_failing_removal() {
+    let refused = rebooted("18:00:05")
+        .with(fixed())
+        .failing("w", &of_calico(ADDRESS_TAKEN))
+        .with(json!({"lastTimestamp": at("20:00:00")}));
+    let found = doctor(repeating(refused, "FailedKillPod", UNAUTHORIZED));
+    found.needs(&["sandbox-fails"]);
+    assert_eq!(found.commands(), ["kubectl describe pod -n ns w"]);
+}
+
+#[test]
+fn an_error_of_the_plugin_does_not_excuse_a_dead_sandbox() {
+    let changing = || repeating(dead("18:00:05"), "SandboxChanged", "");
+    doctor(repeating(changing(), FAILED, &of_calico("EOF"))).needs(&["sandbox-not-removed"]);
+    doctor(repeating(changing(), FAILED, NO_RUNTIME)).needs(&[]);
+}
+
+#[test]
+fn a_removal_that_times_out_is_a_problem_unless_a_container_hangs() {
+    let killing = |error: &str| {
+        let terminating = dead("18:00:05").with(deleted("20:05:00"));
+        doctor(repeating(terminating, "FailedKillPod", error))
+    };
+    let of_sandbox = format!("KillPodSandboxError: {TIMEOUT:?}");
+    killing(&of_sandbox).needs(&["sandbox-not-removed"]);
+    killing(&format!("[KillContainerError: {TIMEOUT:?}, {of_sandbox}]")).reports(&[]);
 }
 
 #[test]
