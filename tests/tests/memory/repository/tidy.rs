@@ -1,7 +1,7 @@
 //! The invariants of ARCHITECTURE.md that neither clippy.toml nor deny.toml can express.
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use ipam_tests::{files, is_test, repo};
 
