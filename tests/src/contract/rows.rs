@@ -108,12 +108,11 @@ pub(super) async fn contents(backend: &impl Backend) {
     let key = cidr("fd00:10:244::40/126");
     let mut block = Block::new(key, None, 1_795_979_174_000_000_004).expect("fits");
     block.affinity = Some("host:node-1".into());
-    block.claim_time = Some(
+    block.claim_time = has(Feature::EmptyBlockTakeOver).then_some(
         Utc.with_ymd_and_hms(2026, 11, 29, 19, 6, 14)
             .single()
             .expect("a time"),
-    )
-    .filter(|_| has(Feature::EmptyBlockTakeOver));
+    );
     let owner = [
         ("pod".to_owned(), "web-0".to_owned()),
         ("namespace".into(), "default".into()),

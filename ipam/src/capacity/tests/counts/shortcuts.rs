@@ -85,7 +85,7 @@ fn requests_get_as_much_in_an_excerpt_as_in_a_complete_copy() {
             }
         }
         let requests = ["a", "b"].map(|name| (world.request(name), family, zone(name)));
-        let planned = Some(world.net(3..5)).filter(|_| seed % 2 == 0);
+        let planned = (seed % 2 == 0).then_some(world.net(3..5));
         let complete = world.capacity();
         let excerpt = complete.excerpt(&requests, planned.as_slice());
         smaller += u64::from(excerpt.block_values().count() < complete.block_values().count());
