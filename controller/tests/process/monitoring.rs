@@ -575,12 +575,9 @@ async fn dashboard_queries_return_data() {
         ours <= 33 * pools + 800,
         "{ours} time series of {pools} pools"
     );
-    let mut tests = Vec::new();
-    let mut n = 0;
+    let mut exprs = Vec::new();
     for dashboard in dashboards::all() {
-        let mut exprs = Vec::new();
         for (title, query) in queries(&dashboard.json()) {
-            n += 1;
             let marks = title.starts_with("annotation");
             // An annotation query returns data only when something has changed.
             let query = if marks {
@@ -593,9 +590,11 @@ async fn dashboard_queries_return_data() {
                     "exp_samples": [{ "labels": "{}", "value": 1 }] }),
             );
         }
-        tests.push(json!({ "name": dashboard.uid, "interval": "1m",
-            "input_series": promtool_series(&page), "promql_expr_test": exprs }));
     }
+    let n = exprs.len();
+    // promtool loads the series and evaluates all rules once for each test.
+    let tests = [json!({ "name": "dashboards", "interval": "1m",
+        "input_series": promtool_series(&page), "promql_expr_test": exprs })];
     let output = tokio::task::spawn_blocking(move || test_rules(&tests))
         .await
         .expect("done");

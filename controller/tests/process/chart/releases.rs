@@ -17,6 +17,9 @@ const RELEASES: &str = "tests/compat/releases";
 /// Their schemas have one form for each key of `config`, and their frozen values omit some keys.
 const BEFORE_6DC34E5: [&str; 2] = ["251a9ad", "0d8f45f"];
 
+/// Helm spends most of its time on the OpenAPI schemas. The tests in `values` validate the objects.
+const NO_SCHEMAS: &str = "--disable-openapi-validation";
+
 const ADVICE: &str = "Users of this release rely on that. Make the chart accept and render it as \
                       before, and add the new form beside it. Never edit tests/compat/releases.";
 
@@ -54,7 +57,7 @@ impl<'a> Installation<'a> {
     pub fn new(plane: &'a ControlPlane, name: &str, chart: &str, flags: &[&str]) -> Self {
         let name = name.to_owned();
         let installation = Self { plane, name };
-        let install = [&[chart, "--create-namespace"], flags].concat();
+        let install = [&[chart, "--create-namespace", NO_SCHEMAS], flags].concat();
         installation.helm(&["install"], &install);
         installation
     }
@@ -67,7 +70,7 @@ impl<'a> Installation<'a> {
 
     /// Upgrades the release, and returns the output with the notes.
     pub fn upgrade(&self, chart: &str, flags: &[&str]) -> String {
-        self.helm(&["upgrade"], &[&[chart], flags].concat())
+        self.helm(&["upgrade"], &[&[chart, NO_SCHEMAS], flags].concat())
     }
 
     /// Reads the object of this kind that has the default name.
