@@ -244,7 +244,7 @@ groups:
       severity: warning
   - alert: IPAMMassDeparture
     annotations:
-      description: 'The addresses of the first deleted nodes may already be released. ipam-operator will release the others when the leak grace period ends, even if this alert resolves first. Run `kubectl get nodes`. If the nodes were deleted by mistake, set `paused: true` in the ipam-operator configuration before the grace period ends, restart their kubelets, and run `ipamctl doctor`.'
+      description: 'The addresses of the first deleted nodes may already be released. ipam-operator will release the others when the leak grace period ends, even if this alert resolves first. Run `kubectl get nodes`. If the nodes were deleted by mistake, set `config.paused: true` in your values file and apply it before the grace period ends. Then restart their kubelets, and run `ipamctl doctor`.'
       runbook_url: docs/runbooks.md#ipammassdeparture
       summary: Many nodes{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }} were deleted within a short time.
     expr: max without (instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (ipam_operator_condition{job="ipam-operator", condition="MassDeparture"} or last_over_time(ipam_operator_condition{job="ipam-operator", condition="MassDeparture"}[2m])) == 1
@@ -352,7 +352,7 @@ groups:
       severity: warning
   - alert: IPAMOperatorPaused
     annotations:
-      description: 'The operator does not release leaked addresses while it is paused, so pools may fill up. Run `ipamctl check --only leaked` to review the leaks, then remove `paused: true` from the ipam-operator configuration.'
+      description: The operator does not release leaked addresses while it is paused, so pools may fill up. Run `ipamctl check --only leaked` to review the leaks, then remove `config.paused` from your values file, and apply the file.
       runbook_url: docs/runbooks.md#ipamoperatorpaused
       summary: ipam-operator{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }} is still paused.
     expr: max without (instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (ipam_operator_condition{job="ipam-operator", condition="Paused"} or last_over_time(ipam_operator_condition{job="ipam-operator", condition="Paused"}[2m])) == 1
@@ -379,7 +379,7 @@ groups:
       severity: warning
   - alert: IPAMReclaimingDisabled
     annotations:
-      description: ipam-operator inherits a leak grace period of 0 from Calico's KubeControllersConfiguration. This value disables these releases, so pools may fill up. Run `ipamctl check --only leaked` to list the leaked addresses. In the ipam-operator configuration, set `gc.leakGracePeriod` to `15m` to release them, or to `0s` to keep them.
+      description: ipam-operator inherits a leak grace period of 0 from Calico's KubeControllersConfiguration. This value disables these releases, so pools may fill up. Run `ipamctl check --only leaked` to list the leaked addresses. In your values file, set `config.gc.leakGracePeriod` to at least Calico's previous period to release them, or to `0s` to keep them.
       runbook_url: docs/runbooks.md#ipamreclaimingdisabled
       summary: ipam-operator{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }} is not releasing leaked addresses on existing nodes.
     expr: max without (instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (ipam_operator_condition{job="ipam-operator", condition="ReclaimingDisabled"} or last_over_time(ipam_operator_condition{job="ipam-operator", condition="ReclaimingDisabled"}[2m])) == 1
