@@ -529,8 +529,8 @@ mod tests {
                 .filter_map(|word| word.parse().ok())
                 .collect()
         };
-        assert_eq!(numbers(why(150, 182, 0)), [150, 182]);
-        assert_eq!(numbers(why(1, 33, 150)), [1, 33, 150, 60]);
+        assert_eq!(numbers(why(150, 182, 0)), [150, 182, 50]);
+        assert_eq!(numbers(why(1, 33, 150)), [151, 183, 50]);
         assert_eq!(numbers(why(1, 33, 0)), [0; 0]);
     }
 }
