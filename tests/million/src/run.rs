@@ -31,6 +31,8 @@ enum Scenario {
     Readers,
     /// At each size: the operator starts, reclaims leaks, audits and lists again.
     Operator,
+    /// At the first and the last size: the operator's start while no pod changes.
+    Quiet,
     /// At the last size: the plain reader and the operator's start, at the pace of a real server.
     Paced,
     /// At the last size: the operator while a tenth of the addresses wait as leaks, and without.
@@ -101,6 +103,9 @@ pub fn run(options: &Options) -> Checks {
             start::run(options, checks)
         })
         .flatten();
+    }
+    if options.wants(Scenario::Quiet) {
+        attempt("quiet", &mut checks, |checks| start::quiet(options, checks));
     }
     if options.wants(Scenario::Paced) {
         attempt("paced", &mut checks, |checks| start::paced(options, checks));

@@ -21,6 +21,8 @@ const TIMES_PLAIN: f64 = 1.3;
 const TIMES_DECODING: f64 = 2.5;
 /// Maximum growth of time and memory, as a multiple of the growth of the cluster.
 const GROWTH: f64 = 1.5;
+/// Goal for the growth of the CPU time until ready, as such a multiple.
+const CPU_GROWTH: f64 = 1.1;
 /// Number of planted leaks.
 const LEAKS: u32 = 100;
 
@@ -70,6 +72,38 @@ pub fn run(options: &Options, checks: &mut Checks) -> io::Result<Option<f64>> {
         );
     }
     Ok(all.last().map(|largest| largest.audited_after))
+}
+
+/// Compares the CPU time of the start between two sizes, without the cost of the pods that change
+/// meanwhile.
+pub fn quiet(options: &Options, checks: &mut Checks) -> io::Result<()> {
+    let [small, .., large] = options.sizes[..] else {
+        return Ok(());
+    };
+    let limits = Limits {
+        churn: 0.0,
+        ..options.limits
+    };
+    let mut cpu = |size: u32| {
+        let server = Server::start(size, 0, limits)?;
+        let stage = Stage::new(options, format!("{size} quiet"), server)?;
+        stage.judging_writes(checks, |checks| {
+            let operator = Operator::start(&stage, &[])?;
+            checks.note(stage.row("ready"), progress(&operator)?);
+            Ok(operator.cpu())
+        })
+    };
+    // A short start varies more, so the median of three counts.
+    let mut short = [cpu(small)?, cpu(small)?, cpu(small)?];
+    short.sort_by(f64::total_cmp);
+    let growth = cpu(large)? / short[1];
+    checks.goal(
+        format!("{small} to {large} quiet: growth of the CPU time until ready"),
+        growth,
+        CPU_GROWTH * f64::from(large) / f64::from(small),
+        "×",
+    );
+    Ok(())
 }
 
 /// Compares the start with the plain reader. At full speed, the test server is so much faster than
