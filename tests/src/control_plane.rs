@@ -310,6 +310,8 @@ impl ControlPlane {
             format!("--service-account-signing-key-file={}", key("sa.key")),
             "--service-account-issuer=https://test.invalid".into(),
             "--bind-address=127.0.0.1".into(),
+            // Nobody connects to it. Without it, the API server needs a default route.
+            "--advertise-address=192.0.2.1".into(),
             "--authorization-mode=RBAC".into(),
             "--disable-admission-plugins=ServiceAccount".into(),
             "--endpoint-reconciler-type=none".into(),

@@ -81,6 +81,11 @@ impl Workload {
         self.0.pod_name().to_string()
     }
 
+    /// Returns the address of the pod.
+    pub fn address(self) -> std::net::Ipv4Addr {
+        names::address(self.0.offset)
+    }
+
     /// Returns the handle of its address.
     pub fn handle(self) -> String {
         self.0.handle()

@@ -34,6 +34,11 @@ pub fn first_pod(node: u32) -> u32 {
     node * (PODS / NODES) + node / 2
 }
 
+/// Returns the number of allocated addresses: of pods, of tunnels, and leaked.
+pub fn allocations(nodes: u32) -> u32 {
+    first_pod(nodes) + nodes + LEAKS
+}
+
 /// Returns the pods of a node in a cluster of `nodes` nodes. They have the addresses of its block
 /// from the second on; the first is that of its tunnel.
 pub fn workloads(node: u32, nodes: u32) -> impl Iterator<Item = Workload> {
@@ -44,7 +49,7 @@ pub fn workloads(node: u32, nodes: u32) -> impl Iterator<Item = Workload> {
 
 /// Returns the owner of the leak in the block of a node. Nodes of even number have a free address
 /// left for it.
-fn leak(node: u32) -> Option<Workload> {
+pub fn leak(node: u32) -> Option<Workload> {
     let has_one = node.is_multiple_of(2) && node / 2 < LEAKS;
     has_one.then(|| Workload::new(PODS + node / 2, node, 63))
 }

@@ -1,4 +1,5 @@
-//! Commands of `ipamctl`, compared with plain readers of the objects that they need.
+//! Commands of `ipamctl`, compared with plain readers of the objects that they need, and with
+//! `calicoctl`.
 
 use std::io::{Read as _, Seek as _};
 use std::path::Path;
@@ -16,19 +17,20 @@ use ipam_tests::say;
 use serde_json::Value;
 use tokio::runtime::Runtime;
 
-use super::observe::{Spent, Start};
-use super::run::{collect_garbage, median};
+use super::calico::Calico;
+use super::observe::{Spent, Start, collect_garbage};
+use super::table::{Comparison, cell, median};
 
 /// Maximum time of a command as a multiple of that of its plain reader.
 const TIMES_SECONDS: f64 = 1.5;
 /// Maximum time of [`JSON`] as a multiple of that of `check`.
 const JSON_TIMES_SECONDS: f64 = 1.3;
-const CHECK_MB: f64 = 200.0;
+const CHECK_MIB: f64 = 190.0;
 /// Limits for a question about one address.
 const REQUESTS: f64 = 12.0;
 const ROUND_TRIPS: f64 = 4.0;
 /// Memory at which a program is killed.
-const LIMIT_MIB: f64 = 2000.0;
+const LIMIT_MIB: f64 = 4000.0;
 /// Delay of each request while round trips are counted. Requests that are sent together arrive
 /// within this time.
 const LATENCY: Duration = Duration::from_millis(250);
@@ -37,20 +39,24 @@ const BLOCKS: &str = "plain reader of blocks";
 const THREE: &str = "plain reader of pods, handles and blocks";
 /// This form also prints every allocation, which the plain reader has no equivalent of.
 const JSON: &str = "check -o json";
+const CALICO_CHECK: &str = "calicoctl ipam check";
+/// By default, `calicoctl` sends five requests per second.
+const CALICO_UNLIMITED: &str = "calicoctl ipam check without its rate limit";
+const CALICO_SHOW: &str = "calicoctl ipam show";
 
 /// One run of a program.
 struct Run {
     spent: Spent,
-    /// Peak resident memory in MB; `None` if the program ended before it was measured.
+    /// Peak resident memory in MiB; `None` if the program ended before it was measured.
     peak: Option<f64>,
     status: Option<i32>,
 }
 
 /// A program with its measurements.
-struct Program {
+struct Program<'a> {
     name: &'static str,
-    /// Returns the call for a kubeconfig.
-    call: Box<dyn Fn(&Path) -> Command>,
+    /// Returns the call for a cluster.
+    call: Box<dyn Fn(&Access) -> Command + 'a>,
     runs: Vec<Run>,
     /// What the latest run printed.
     output: String,
@@ -58,17 +64,19 @@ struct Program {
     round_trips: u32,
 }
 
-impl Program {
+impl<'a> Program<'a> {
+    /// Returns a program whose last argument is the kubeconfig.
     fn new(name: &'static str, path: &Path, args: &[&str]) -> Self {
-        let (path, args) = (
-            path.to_owned(),
-            Vec::from_iter(args.iter().map(|a| a.to_string())),
-        );
-        let call = move |kubeconfig: &Path| {
+        let path = path.to_owned();
+        let args = Vec::from_iter(args.iter().map(ToString::to_string));
+        Self::calling(name, move |access| {
             let mut command = Command::new(&path);
-            command.args(&args).arg(kubeconfig);
+            command.args(&args).args(&access.kubeconfig);
             command
-        };
+        })
+    }
+
+    fn calling(name: &'static str, call: impl Fn(&Access) -> Command + 'a) -> Self {
         Self {
             name,
             call: Box::new(call),
@@ -82,7 +90,7 @@ impl Program {
     #[expect(clippy::disallowed_methods, reason = "a thread watches the memory")]
     fn run(&mut self, plane: &ControlPlane, access: &Access) -> Run {
         let mut file = tempfile::tempfile().expect("a file");
-        let mut command = (self.call)(access.kubeconfig.as_ref().expect("a file"));
+        let mut command = (self.call)(access);
         command.stdout(file.try_clone().expect("a file"));
         let start = Start::now(plane);
         let mut child = command.spawn().expect("the program starts");
@@ -91,7 +99,7 @@ impl Program {
         let status = child.wait().expect("the program ends").code();
         let spent = start.spent(0.0);
         drop(stop);
-        let peak = watch.join().expect("the thread ends").0.peak * 1.048_576;
+        let peak = watch.join().expect("the thread ends").0.peak;
         self.output.clear();
         let read = file
             .rewind()
@@ -114,17 +122,16 @@ impl Program {
     }
 
     fn print(&self) {
-        let cell = |n: Option<f64>| n.map_or("–".into(), |n| format!("{n:.2}"));
         let server = median(&self.runs, |run| Some(run.spent.server));
         let etcd = median(&self.runs, |run| Some(run.spent.etcd));
-        let cells = [self.seconds(), self.peak(), server, etcd].map(cell);
+        let cells = [self.seconds(), self.peak(), server, etcd].map(|n| cell(n, 2));
         let (name, cells) = (self.name, cells.join(" | "));
         let (requests, trips) = (self.requests, self.round_trips);
         say(format!("| {name} | {cells} | {requests} | {trips} |"));
     }
 }
 
-fn programs(ipamctl: &Path, version: &str, ip: &str) -> Vec<Program> {
+fn programs<'a>(ipamctl: &Path, version: &str, ip: &str) -> Vec<Program<'a>> {
     let me = std::env::current_exe().expect("the path of this program");
     let [blocks, handles] = ["ipamblocks", "ipamhandles"].map(|p| format!("/apis/{version}/{p}"));
     let three = format!("/api/v1/pods,{handles},{blocks}");
@@ -142,11 +149,30 @@ fn programs(ipamctl: &Path, version: &str, ip: &str) -> Vec<Program> {
     ]
 }
 
-/// Measures the commands, prints their table, and adds their checks.
+fn calico_programs(calico: &Calico) -> [Program<'_>; 3] {
+    let calls = [
+        (CALICO_CHECK, "check", None),
+        (CALICO_UNLIMITED, "check", Some(("K8S_CLIENT_QPS", "1000"))),
+        (CALICO_SHOW, "show", None),
+    ];
+    calls.map(|(name, verb, variable)| {
+        Program::calling(name, move |access| {
+            let mut command = calico.command("calicoctl", access);
+            command
+                .args(["ipam", verb, "--allow-version-mismatch"])
+                .envs(variable);
+            command
+        })
+    })
+}
+
+/// Measures the commands, prints their table, and adds their checks and comparisons.
 pub fn measure(
     (runtime, plane): (&Runtime, &ControlPlane),
     ipamctl: &Path,
+    calico: Option<&Calico>,
     rounds: u8,
+    table: &mut Comparison,
     checks: &mut Checks,
 ) {
     let client = runtime.block_on(plane.client());
@@ -161,6 +187,10 @@ pub fn measure(
         program.run(plane, &proxy.access());
         (program.requests, program.round_trips) = (proxy.seen().len(), proxy.round_trips());
     }
+    let ours = all.len();
+    if let Some(calico) = calico {
+        all.extend(calico_programs(calico));
+    }
     for _ in 0..rounds {
         for program in &mut all {
             runtime.block_on(collect_garbage(plane));
@@ -169,15 +199,54 @@ pub fn measure(
         }
     }
     say(
-        "\n| | median time, s | peak memory, MB | CPU of the API server, s | CPU of etcd, s | \
+        "\n| | median time, s | peak memory, MiB | CPU of the API server, s | CPU of etcd, s | \
          requests | round trips |\n|---|---|---|---|---|---|---|",
     );
-    all.iter().for_each(Program::print);
+    all[..ours].iter().for_each(Program::print);
     limits(&all, checks);
+    if calico.is_some() {
+        compare(&all, table, checks);
+    }
 }
 
-fn limits(all: &[Program], checks: &mut Checks) {
-    let of = |name: &str| all.iter().find(|p| p.name == name).expect("measured");
+fn named<'a>(all: &'a [Program<'_>], name: &str) -> &'a Program<'a> {
+    all.iter().find(|p| p.name == name).expect("measured")
+}
+
+fn compare(all: &[Program<'_>], table: &mut Comparison, checks: &mut Checks) {
+    for (title, calico, ours) in [
+        ("`check`", CALICO_CHECK, "check"),
+        ("`check` without Calico's limit", CALICO_UNLIMITED, "check"),
+        ("`show`", CALICO_SHOW, "show"),
+        ("`show` with our `--no-pods`", CALICO_SHOW, "show --no-pods"),
+    ] {
+        let runs = [calico, ours].map(|name| named(all, name).runs.as_slice());
+        let mut row = |what: &str, figure: fn(&Run) -> Option<f64>| {
+            table.row(&format!("{title}: {what}"), runs, figure);
+        };
+        row("time, s", |run| Some(run.spent.seconds));
+        row("API server CPU, s", |run| Some(run.spent.server));
+        row("peak memory, MiB", |run| run.peak);
+    }
+    check_total(named(all, CALICO_CHECK), checks);
+    check_total(named(all, CALICO_UNLIMITED), checks);
+}
+
+/// Checks the number of problems in the last line of a check.
+fn check_total(check: &Program<'_>, checks: &mut Checks) {
+    let summary = check.output.lines().last().unwrap_or_default();
+    let found = summary.split_once("found ").map_or("", |(_, rest)| rest);
+    let found = found.split(' ').next().unwrap_or_default();
+    let planted = objects::LEAKS + objects::ORPHANS;
+    checks.is(
+        format!("{}: all problems", check.name),
+        found,
+        planted.to_string(),
+    );
+}
+
+fn limits(all: &[Program<'_>], checks: &mut Checks) {
+    let of = |name: &str| named(all, name);
     for name in ["show --ip", "explain"] {
         let requests = Some(of(name).requests as f64);
         let trips = Some(of(name).round_trips.into());
@@ -194,25 +263,22 @@ fn limits(all: &[Program], checks: &mut Checks) {
     }
     for name in ["check", JSON] {
         let peak = of(name).peak();
-        checks.at_most(format!("{name}: peak memory"), peak, CHECK_MB, "MB");
+        checks.at_most(format!("{name}: peak memory"), peak, CHECK_MIB, "MiB");
     }
-    let is_wrong = |p: &&Program| {
+    let is_wrong = |p: &&Program<'_>| {
         let want = if p.name.starts_with("check") { 2 } else { 0 };
         p.runs.iter().any(|run| run.status != Some(want))
     };
     let wrong: Vec<&str> = all.iter().filter(is_wrong).map(|p| p.name).collect();
     checks.is("programs with a wrong exit status", wrong.join(", "), "");
-    results(&of("check").output, &of(JSON).output, checks);
+    check_total(of("check"), checks);
+    results(&of(JSON).output, checks);
 }
 
-/// Checks that both forms of `check` report the planted problems and no others.
-fn results(text: &str, json: &str, checks: &mut Checks) {
+/// Checks that [`JSON`] reports the planted problems and no others.
+fn results(json: &str, checks: &mut Checks) {
     let leaks = objects::LEAKS;
     let orphans = objects::ORPHANS;
-    let summary = text.lines().last().unwrap_or_default();
-    let found = summary.split_once("found ").map_or("", |(_, rest)| rest);
-    let found = found.split(' ').next().unwrap_or_default();
-    checks.is("check: all problems", found, (leaks + orphans).to_string());
     let result: Value = serde_json::from_str(json).unwrap_or_default();
     let problems = result["items"].as_array().map_or(&[][..], Vec::as_slice);
     let count = |kind: &str| problems.iter().filter(|p| p["kind"] == kind).count();

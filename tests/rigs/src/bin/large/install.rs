@@ -1,30 +1,48 @@
 //! The chart, installed on an API server, and the container that it describes.
 
-use std::path::PathBuf;
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use ipam_client::Access;
 use ipam_tests::control_plane::{ControlPlane, create, get, replace};
 use ipam_tests::large::objects;
 use ipam_tests::repo;
+use kube::Client;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 const NAMESPACE: &str = "ipam-system";
 const NAME: &str = "ipam-operator";
-const POD: &str = "ipam-operator-0";
 
 /// The chart, installed in enforce mode, and otherwise with its default values.
 pub struct LargeRelease {
     /// Access of the operator's service account to the API server.
     pub access: Access,
+    /// Default number of replicas.
+    pub replicas: u64,
     args: Vec<String>,
     /// Folder with the files of the config map.
     folder: TempDir,
 }
 
+fn pod_name(replica: u64) -> String {
+    format!("{NAME}-{replica}")
+}
+
+async fn create_pod(client: &Client, name: &str) {
+    let pods = format!("/api/v1/namespaces/{NAMESPACE}/pods");
+    let spec = json!({ "nodeName": objects::node_name(0), "hostNetwork": true,
+        "containers": [{ "name": "x", "image": "x" }], "automountServiceAccountToken": false });
+    let pod = json!({ "apiVersion": "v1", "kind": "Pod", "metadata": { "name": name,
+        "namespace": NAMESPACE }, "spec": spec });
+    let mut pod = create(client, &pods, &pod).await;
+    pod["status"] =
+        json!({ "phase": "Running", "podIP": "192.0.2.1", "podIPs": [{ "ip": "192.0.2.1" }] });
+    replace(client, &format!("{pods}/{name}/status"), &pod).await;
+}
+
 impl LargeRelease {
-    /// Installs the chart, and creates the pod that a deployment controller would create.
+    /// Installs the chart, and creates the pods that a deployment controller would create.
     pub async fn new(plane: &ControlPlane) -> Self {
         let chart = repo("charts/ipam-operator").display().to_string();
         plane.helm(&[
@@ -68,18 +86,14 @@ impl LargeRelease {
             })
             .collect();
 
-        let pods = format!("/api/v1/namespaces/{NAMESPACE}/pods");
-        let spec = json!({ "nodeName": objects::node_name(0), "hostNetwork": true,
-            "containers": [{ "name": "x", "image": "x" }], "automountServiceAccountToken": false });
-        let pod = json!({ "apiVersion": "v1", "kind": "Pod", "metadata": { "name": POD,
-            "namespace": NAMESPACE }, "spec": spec });
-        let mut pod = create(&client, &pods, &pod).await;
-        pod["status"] =
-            json!({ "phase": "Running", "podIP": "192.0.2.1", "podIPs": [{ "ip": "192.0.2.1" }] });
-        replace(&client, &format!("{pods}/{POD}/status"), &pod).await;
+        let replicas = deployment["spec"]["replicas"].as_u64().expect("replicas");
+        for replica in 0..replicas {
+            create_pod(&client, &pod_name(replica)).await;
+        }
         let access = plane.access_as(&plane.token_of(NAMESPACE, NAME).await);
         Self {
             access,
+            replicas,
             args,
             folder,
         }
@@ -87,11 +101,19 @@ impl LargeRelease {
 
     /// Starts the program of the container as a kubelet would, with probes and metrics on `port`
     /// and with its log in a file.
-    pub fn start(&self, program: &PathBuf, port: u16, log: &PathBuf) -> Child {
+    pub fn start(
+        &self,
+        program: &Path,
+        replica: u64,
+        flags: &[&str],
+        port: u16,
+        log: &Path,
+    ) -> Child {
         let log = std::fs::File::create(log).expect("a log");
         let mut command = Command::new(program);
         command
             .args(&self.args)
+            .args(flags)
             .arg("--kubeconfig")
             .arg(self.access.kubeconfig.as_ref().expect("a file"));
         command.args([
@@ -101,7 +123,7 @@ impl LargeRelease {
             "127.0.0.1:0",
         ]);
         command
-            .env("POD_NAME", POD)
+            .env("POD_NAME", pod_name(replica))
             .env("POD_NAMESPACE", NAMESPACE)
             .env("POD_UID", "00000000-0000-0000-0000-000000000000");
         command

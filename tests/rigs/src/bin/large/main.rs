@@ -1,11 +1,15 @@
 //! Runs the operator and `ipamctl` as processes on a real API server with 100 000 pods;
 //! `tests/long/large` builds and starts this.
 
+mod calico;
 mod commands;
+mod controllers;
 mod install;
+mod leaks;
 mod observe;
 mod reader;
 mod run;
+mod table;
 
 use std::path::PathBuf;
 use std::process::ExitCode;

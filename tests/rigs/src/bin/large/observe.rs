@@ -7,15 +7,15 @@ use std::time::Duration;
 use ipam::MonotonicClock;
 use ipam_metrics::further::LAST_AUDIT;
 use ipam_million::server::{Limits, Server};
-use ipam_tests::control_plane::ControlPlane;
+use ipam_tests::control_plane::{ControlPlane, get};
 use ipam_tests::large::probe::{Health, ask, sum, watch_health};
 use ipam_tests::large::process::{Memory, cpu_seconds, limit_memory, memory, signal};
 use ipam_tests::say;
 use tokio::runtime::Runtime;
 use tokio::time::{interval, timeout};
 
-/// Maximum time until the operator is ready, and from then until the end of its first audit.
-const GIVE_UP: Duration = Duration::from_secs(300);
+/// Maximum time of a wait. The longest is that for Calico's releases.
+const GIVE_UP: Duration = Duration::from_secs(900);
 /// Time after the first audit at which the memory of the operator counts as settled.
 const SETTLE: Duration = Duration::from_secs(60);
 /// Maximum time in which the operator must end after SIGTERM.
@@ -64,6 +64,13 @@ impl Start {
             etcd,
         }
     }
+}
+
+/// Lets the API server collect its garbage now. A collection amid a run doubles its time.
+pub async fn collect_garbage(plane: &ControlPlane) {
+    let request = get("/debug/pprof/heap?gc=1&debug=1");
+    let profile = plane.client().await.request_text(request).await;
+    profile.expect("the API server serves profiles");
 }
 
 /// Measurements of an operator; stages that the operator did not reach are `None` or empty.
@@ -175,17 +182,17 @@ async fn ended(child: &mut Child) -> ExitStatus {
 }
 
 /// Polls until there is a result; returns `None` if the process ends before, or after [`GIVE_UP`].
-async fn wait<T>(
+pub async fn wait<T>(
     what: &str,
     child: &mut Child,
     every: Duration,
-    look: impl Fn() -> Option<T>,
+    look: impl AsyncFn() -> Option<T>,
 ) -> Option<T> {
     let found = async {
         let mut ticks = interval(every);
         loop {
             ticks.tick().await;
-            if let Some(found) = look() {
+            if let Some(found) = look().await {
                 return found;
             }
         }
@@ -195,7 +202,7 @@ async fn wait<T>(
             Ok(found) => return Some(found),
             Err(_) => format!("not within {} s", GIVE_UP.as_secs()),
         },
-        status = ended(child) => format!("the operator ended before, with {status}"),
+        status = ended(child) => format!("the process ended before, with {status}"),
     };
     say(format!("waiting for {what}: {why}"));
     None
@@ -205,7 +212,7 @@ async fn wait<T>(
 async fn stages(child: &mut Child, port: u16, start: &Start, measured: &mut Measured) {
     let (id, pid) = (child.id(), child.id().to_string());
     let spent = || Some(start.spent(cpu_seconds(&pid)?));
-    let ready = || matches!(ask(port, "/readyz"), Ok((200, _))).then_some(());
+    let ready = async || matches!(ask(port, "/readyz"), Ok((200, _))).then_some(());
     if wait(
         "/readyz to answer 200",
         child,
@@ -219,7 +226,7 @@ async fn stages(child: &mut Child, port: u16, start: &Start, measured: &mut Meas
     }
     measured.ready = spent();
     measured.peak_until_ready = memory(id).map(|m| m.peak);
-    let audited = || {
+    let audited = async || {
         ask(port, "/metrics")
             .ok()
             .map(|(_, page)| page)
@@ -238,8 +245,8 @@ async fn stages(child: &mut Child, port: u16, start: &Start, measured: &mut Meas
     (measured.audited, measured.metrics) = (spent(), page);
 }
 
-/// Stops an operator with SIGTERM; returns its exit status.
-async fn end(child: &mut Child) -> String {
+/// Stops a process with SIGTERM; returns its exit status.
+pub async fn end(child: &mut Child) -> String {
     if let Ok(Some(status)) = child.try_wait() {
         return format!("{status}, before SIGTERM");
     }

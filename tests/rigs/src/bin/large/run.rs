@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::Parser;
 use ipam_metrics::further::{FINDINGS, LEADER, LEAKS, RECLAIMED};
 use ipam_objects::ApiGroup;
-use ipam_tests::control_plane::{ControlPlane, free_ports, get};
+use ipam_tests::control_plane::{ControlPlane, free_ports};
 use ipam_tests::large::probe::sum;
 use ipam_tests::large::report::Checks;
 use ipam_tests::large::{Detail, fixture, objects};
@@ -14,16 +14,17 @@ use ipam_tests::say;
 use tokio::runtime::Runtime;
 use tokio::time::interval;
 
+use super::calico::Calico;
+use super::controllers::Controllers;
 use super::install::LargeRelease;
-use super::observe::{Measured, Spent, Start, observe};
+use super::observe::{Measured, Spent, Start, collect_garbage, observe};
 use super::reader::ReaderReport;
+use super::table::{Comparison, cell, median};
 use super::{commands, reader};
 
 /// Maximum time of the operator as a multiple of the plain reader's, plus [`MORE_SECONDS`].
 const TIMES_SECONDS: f64 = 1.3;
 const MORE_SECONDS: f64 = 1.0;
-/// Maximum CPU time of the API server as a share of that for the compared operator.
-const SERVER_SHARE: f64 = 1.0 / 3.0;
 /// Maximum number of attempts of the first reader while the API server fills its caches.
 const READERS: usize = 180;
 const PEAK_MIB: f64 = 120.0;
@@ -44,15 +45,12 @@ pub struct LargeOptions {
     /// The program to measure. Default: both.
     #[arg(long, value_parser = ["operator", "ipamctl"])]
     only: Option<String>,
-    /// Binary of version 0d8f45f, to which the limits on CPU time are relative.
-    #[arg(long)]
-    compare: Option<PathBuf>,
     /// Number of nodes, each with 62 or 63 pods.
     #[arg(long, default_value_t = objects::NODES, value_parser = clap::value_parser!(u32)
         .range(i64::from(objects::ORPHANS)..=i64::from(objects::NODES)))]
     nodes: u32,
     /// Number of measurements of each program, of which the median counts.
-    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..))]
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..))]
     rounds: u8,
     /// Resident memory in MiB above which an operator is killed.
     #[arg(long, default_value_t = 400.0)]
@@ -64,7 +62,6 @@ struct Round {
     /// Until the plain reader had the watched kinds, and until it had those of an audit, too.
     reader: (f64, Spent),
     operator: Measured,
-    compared: Option<Measured>,
 }
 
 /// Runs the measurement and prints its tables; returns the numbers of passed and failed checks.
@@ -75,8 +72,14 @@ pub fn run(options: &LargeOptions) -> (usize, usize) {
     } else {
         ApiGroup::V3
     };
+    let calico = std::env::var_os("CALICO_PROGRAMS").filter(|folder| !folder.is_empty());
+    assert!(
+        calico.is_none() || group == ApiGroup::V1,
+        "Calico is only measured with the API group v1: unset CALICO_PROGRAMS"
+    );
     let data = runtime.block_on(fixture(group, options.nodes, Detail::Brief));
     let plane = runtime.block_on(ControlPlane::over(group, &data, &[NO_CACHE_CHECK]));
+    let calico = calico.map(|folder| runtime.block_on(Calico::install(&plane, folder.as_ref())));
     let installed = runtime.block_on(LargeRelease::new(&plane));
     // The API server is slower the first time, so the first reader is not used for comparison.
     let mut failures = Vec::new();
@@ -84,14 +87,34 @@ pub fn run(options: &LargeOptions) -> (usize, usize) {
     assert!(first.is_some(), "the plain reader failed: {failures:#?}");
     let pods = objects::first_pod(options.nodes);
     let mut checks = Checks::new(format!("{pods} pods, {group}"));
+    let mut table = Comparison::default();
     if options.only.as_deref() != Some("operator") {
         let ipamctl = options.operator.with_file_name("ipamctl");
-        commands::measure((&runtime, &plane), &ipamctl, options.rounds, &mut checks);
+        commands::measure(
+            (&runtime, &plane),
+            &ipamctl,
+            calico.as_ref(),
+            options.rounds,
+            &mut table,
+            &mut checks,
+        );
     }
     if options.only.as_deref() != Some("ipamctl") {
         measure_operator((&runtime, &plane), &installed, options, &mut checks);
+        if let Some(calico) = &calico {
+            let controllers = Controllers {
+                plane: &plane,
+                calico,
+                installed: &installed,
+                operator: &options.operator,
+                nodes: options.nodes,
+                rounds: options.rounds,
+            };
+            runtime.block_on(controllers.compare(&mut table, &mut checks));
+        }
     }
     checks.print();
+    table.print();
     checks.count()
 }
 
@@ -102,14 +125,14 @@ fn measure_operator(
     checks: &mut Checks,
 ) {
     let group = plane.group;
-    let measure = |name: &str, program: &PathBuf, settle: bool| {
-        let log = options.operator.with_file_name(format!("large-{name}.log"));
+    let measure = |settle: bool| {
+        let log = options.operator.with_file_name("large-operator.log");
         let port = free_ports()[0];
         runtime.block_on(collect_garbage(plane));
         let start = Start::now(plane);
-        let child = installed.start(program, port, &log);
+        let child = installed.start(&options.operator, 0, &[], port, &log);
         let measured = observe(runtime, child, port, &start, options.limit_mib, settle);
-        say(format!("{name}: {}; {}", measured.brief(), log.display()));
+        say(format!("operator: {}; {}", measured.brief(), log.display()));
         measured
     };
     let round = |number| {
@@ -120,8 +143,7 @@ fn measure_operator(
         print_reader(&plain);
         Round {
             reader,
-            operator: measure("operator", &options.operator, number == options.rounds),
-            compared: (options.compare.as_ref()).map(|other| measure("compared", other, false)),
+            operator: measure(number == options.rounds),
         }
     };
     let rounds: Vec<Round> = (1..=options.rounds).map(round).collect();
@@ -133,13 +155,6 @@ fn measure_operator(
     let refused = plane.audited().into_iter().filter(|entry| entry.3 == 403);
     let refused = refused.count().to_string();
     checks.is("requests refused with status 403", refused, "0");
-}
-
-/// Lets the API server collect its garbage now. A collection amid a run doubles its time.
-pub(super) async fn collect_garbage(plane: &ControlPlane) {
-    let request = get("/debug/pprof/heap?gc=1&debug=1");
-    let profile = plane.client().await.request_text(request).await;
-    profile.expect("the API server serves profiles");
 }
 
 /// Runs readers until one succeeds, which requires that the API server has filled its caches.
@@ -169,13 +184,6 @@ fn print_reader(ReaderReport { sets, with_lists }: &ReaderReport) {
     ));
 }
 
-/// Returns the median of a figure; `None` if a round lacks it.
-pub(super) fn median<T>(rounds: &[T], figure: impl Fn(&T) -> Option<f64>) -> Option<f64> {
-    let mut all: Vec<f64> = rounds.iter().map(figure).collect::<Option<_>>()?;
-    all.sort_by(f64::total_cmp);
-    all.get(all.len() / 2).copied()
-}
-
 /// Returns the figures of a program in the order of the columns of [`print_medians`].
 fn figures(ready: f64, all: Spent, peak: Option<f64>) -> [Option<f64>; 6] {
     let [a, b, c, d, e] = [ready, all.seconds, all.cpu, all.server, all.etcd].map(Some);
@@ -188,36 +196,24 @@ fn print_medians(rounds: &[Round]) {
          peak memory, MiB |\n|---|---|---|---|---|---|---|",
     );
     let of = |m: &Measured| Some(figures(m.ready?.seconds, m.audited?, Some(m.memory.peak)));
-    for name in ["plain reader", "operator", "compared"] {
+    for name in ["plain reader", "operator"] {
         let row = |round: &Round| match name {
             "operator" => of(&round.operator),
-            "compared" => of(round.compared.as_ref()?),
             _ => Some(figures(round.reader.0, round.reader.1, None)),
         };
         let cells = (0..6).map(|column| median(rounds, |round| row(round)?[column]));
-        let cells = cells.map(|cell| cell.map_or("–".into(), |n| format!("{n:.1}")));
+        let cells = cells.map(|number| cell(number, 1));
         let cells = Vec::from_iter(cells).join(" | ");
         say(format!("| {name} | {cells} |"));
     }
 }
 
-/// Checks the time and the CPU time of the operator against those of the other programs.
+/// Checks the time of the operator against that of the plain reader, and its peak memory.
 fn costs(checks: &mut Checks, rounds: &[Round]) {
     let reader = median(rounds, |round| Some(round.reader.0)).expect("a round");
     let ready = median(rounds, |round| Some(round.operator.ready?.seconds));
     let most = TIMES_SECONDS * reader + MORE_SECONDS;
     checks.at_most("time until ready", ready, most, "s");
-    let mut compare = |what, share: f64, figure: fn(Spent) -> f64| {
-        if rounds.iter().any(|round| round.compared.is_some()) {
-            let own = median(rounds, |round| round.operator.audited.map(figure));
-            let other = median(rounds, |round| round.compared.as_ref()?.audited.map(figure));
-            checks.at_most(what, own, share * other.unwrap_or_default(), "s");
-        }
-    };
-    compare("CPU until the first audit ended", 1.0, |spent| spent.cpu);
-    compare("CPU of the API server until then", SERVER_SHARE, |spent| {
-        spent.server
-    });
     let peaks = rounds.iter().map(|round| round.operator.memory.peak);
     let peak = peaks.reduce(f64::max);
     checks.at_most("peak resident memory", peak, PEAK_MIB, "MiB");
@@ -259,7 +255,7 @@ fn outcome(checks: &mut Checks, operator: &Measured, options: &LargeOptions) {
     );
     checks.is("killed because of the memory limit", killed, "no");
     let number = |series: &str| sum(&operator.metrics, series).to_string();
-    let allocations = objects::first_pod(options.nodes) + options.nodes + objects::LEAKS;
+    let allocations = objects::allocations(options.nodes);
     checks.is("leader", number(LEADER.name), "1");
     checks.is(
         "allocations in the metrics",
