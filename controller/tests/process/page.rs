@@ -380,7 +380,7 @@ fn browser_renders_light_and_dark_mode() {
 
 /// Ten thousand blocks with 500 000 addresses, of which one in 50 is leaked.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs tests/tools"]
+#[ignore = "run by tests/long/variants"]
 async fn pages_with_ten_thousand_blocks_are_fast_and_small() {
     let clocks = RealClocks::starting_at(None);
     let (status, mut questions) = Status::new(clocks, Leadership::alone(clocks));

@@ -57,7 +57,7 @@ async fn filled(old_etcd: bool, flags: &[&str]) -> ControlPlane {
 
 /// The API server accepts a streaming list, and refuses it within the stream.
 #[tokio::test]
-#[ignore = "needs tests/tools"]
+#[ignore = "run by tests/long/variants"]
 async fn a_watch_becomes_synced_on_an_old_etcd() {
     let plane = filled(true, &[]).await;
     follows(&plane, plane.access(), Duration::from_secs(1)).await;

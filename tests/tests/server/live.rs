@@ -155,7 +155,7 @@ async fn on_the_example(group: ApiGroup, file: &str) {
 }
 
 #[tokio::test]
-#[ignore = "needs tests/tools"]
+#[ignore = "run by tests/long/variants"]
 async fn reads_and_updates_the_example_cluster_with_v1() {
     let (group, file) = EXAMPLES[0];
     on_the_example(group, file).await;

@@ -186,7 +186,7 @@ async fn passes_with(config: OperatorConfig) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs tests/tools"]
+#[ignore = "run by tests/long/variants"]
 async fn releases_two_thousand_leaks_with_few_requests() {
     let mut config = OperatorConfig::default();
     // All at once: neither circuit breaker nor rate limit.

@@ -198,7 +198,7 @@ print(used.ru_utime + used.ru_stime, used.ru_maxrss, file=sys.stderr)";
 
 /// Compares each form with a plain YAML list, on `FORMS_NODES` nodes with 50 allocations each.
 #[test]
-#[ignore = "needs tests/tools"]
+#[ignore = "run by tests/long/variants"]
 fn every_form_is_read_in_time_and_memory_close_to_a_yaml_list() {
     let nodes = std::env::var("FORMS_NODES")
         .ok()
