@@ -95,7 +95,7 @@ async fn on_schemas(group: ApiGroup, release: &str, known: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by tests/long/variants"]
+#[ignore = "needs tests/tools"]
 async fn releases_on_the_schemas_of_v3_26() {
     on_schemas(ApiGroup::V1, "v3.26", 0).await;
 }

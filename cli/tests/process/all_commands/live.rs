@@ -417,7 +417,7 @@ async fn on_a_server(group: ApiGroup) {
 
 // While the test waits for the program, a worker runs the proxy and the kubelet.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-#[ignore = "run by tests/long/variants"]
+#[ignore = "needs tests/tools"]
 async fn every_command_on_a_v1_cluster() {
     on_a_server(ApiGroup::V1).await;
 }
