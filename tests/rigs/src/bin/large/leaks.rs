@@ -1,5 +1,8 @@
 //! Leaks that can be planted again after a controller has released them. They are planted and
 //! counted in etcd, so that the API server's CPU time is spent on the controller.
+//!
+//! Each write has its own revision. The API server's cache counts as current once it has the first
+//! change of a revision, so a list could miss the rest of a transaction.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -16,8 +19,6 @@ use serde_json::{Value, json};
 
 /// One pod in this many is deleted, so that each block has three or four leaks.
 const EVERY: usize = 20;
-/// Number of operations in a transaction, which must stay below 1.5 MB.
-const BATCH: usize = 25;
 const BLOCKS: &str = "/registry/crd.projectcalico.org/ipamblocks";
 const HANDLES: &str = "/registry/crd.projectcalico.org/ipamhandles";
 
@@ -25,7 +26,7 @@ pub struct Leaks {
     etcd: Client,
     /// The addresses of the deleted pods, and the leaks that the cluster had before.
     pub addresses: BTreeSet<IpAddr>,
-    /// The operations that bring back the blocks and the handles.
+    /// The requests that bring back the blocks and the handles.
     puts: Vec<Value>,
 }
 
@@ -39,15 +40,6 @@ fn keys_below(folder: &str) -> Value {
     range
 }
 
-async fn transact(etcd: &Client, operations: &[Value]) -> Vec<Value> {
-    let mut responses = Vec::new();
-    for batch in operations.chunks(BATCH) {
-        let mut done = create(etcd, "/v3/kv/txn", &json!({ "success": batch })).await;
-        responses.append(done["responses"].as_array_mut().expect("responses"));
-    }
-    responses
-}
-
 impl Leaks {
     /// Deletes pods without releasing their addresses.
     pub async fn plant(plane: &ControlPlane, nodes: u32) -> Self {
@@ -55,30 +47,31 @@ impl Leaks {
         let pods = (0..nodes).flat_map(|node| objects::workloads(node, nodes));
         let missing = (0..nodes).filter_map(objects::leak);
         let pods: Vec<Workload> = pods.step_by(EVERY).chain(missing).collect();
-        let deletions = pods.iter().map(|pod| {
+        let mut ranges = vec![keys_below(BLOCKS)];
+        for pod in &pods {
             let path = format!("/registry/pods/{}/{}", pod.namespace(), pod.name());
-            json!({ "requestDeleteRange": key(&path) })
-        });
-        transact(&etcd, &Vec::from_iter(deletions)).await;
-
-        let handle = |pod: &Workload| key(&format!("{HANDLES}/{}", pod.handle()));
-        let ranges = pods.iter().map(handle).chain([keys_below(BLOCKS)]);
-        let reads = ranges.map(|range| json!({ "requestRange": range }));
-        let found = transact(&etcd, &Vec::from_iter(reads)).await;
-        let puts = found
-            .iter()
-            .flat_map(|found| found["response_range"]["kvs"].as_array().expect("stored"))
-            .map(|pair| json!({ "requestPut": { "key": pair["key"], "value": pair["value"] } }));
+            create(&etcd, "/v3/kv/deleterange", &key(&path)).await;
+            ranges.push(key(&format!("{HANDLES}/{}", pod.handle())));
+        }
+        let mut puts = Vec::new();
+        for range in &ranges {
+            let found = create(&etcd, "/v3/kv/range", range).await;
+            for pair in found["kvs"].as_array().expect("stored") {
+                puts.push(json!({ "key": pair["key"], "value": pair["value"] }));
+            }
+        }
         Self {
             addresses: pods.iter().map(|pod| pod.address().into()).collect(),
-            puts: puts.collect(),
+            puts,
             etcd,
         }
     }
 
     /// Undoes the releases.
     pub async fn plant_again(&self) {
-        transact(&self.etcd, &self.puts).await;
+        for put in &self.puts {
+            create(&self.etcd, "/v3/kv/put", put).await;
+        }
     }
 
     /// Counts all handles. Both controllers delete a handle as the last step of a release.
