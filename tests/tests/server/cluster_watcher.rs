@@ -446,18 +446,11 @@ async fn a_changed_api_group_invalidates_the_cached_state() {
                 .await;
         }
     }
-    // The gate closes at once. If the API group stays changed, the cached state is then
-    // invalidated.
-    let mut closed = false;
-    let look = |view: &View| {
-        closed |= view.gate() == Err(NotReady::OtherGroup(ApiGroup::V3));
-        false
-    };
-    let error = followed.until(look).await.expect_err("invalidated");
-    assert!(
-        closed && error.0.contains("projectcalico.org/v3"),
-        "{error}"
-    );
+    // The gate closes first, and no update follows the invalidation. One drain may deliver both.
+    let error = followed.until(|_| false).await.expect_err("invalidated");
+    assert!(error.0.contains("projectcalico.org/v3"), "{error}");
+    let closed = Err(NotReady::OtherGroup(ApiGroup::V3));
+    assert_eq!(followed.view.gate(), closed);
 }
 
 #[tokio::test]
