@@ -12,7 +12,6 @@ use ipam_tests::large::probe::{ask, sum};
 use ipam_tests::large::process::{cpu_seconds, memory};
 use ipam_tests::large::report::Checks;
 use ipam_tests::say;
-use tokio::time::timeout;
 
 use super::calico::{Calico, configure};
 use super::install::LargeRelease;
@@ -24,6 +23,8 @@ const DEFAULT_GRACE: &str = "15m";
 const SHORT_GRACE: &str = "5s";
 /// Time between two looks at the progress of a controller.
 const EVERY: Duration = Duration::from_millis(200);
+/// Maximum time of a wait. The longest is that for Calico's releases.
+const GIVE_UP: Duration = Duration::from_secs(900);
 /// Time for which a controller keeps running after its start or its last release.
 const AFTERWARDS: Duration = Duration::from_secs(15);
 /// Duration of one measurement of the idle API server.
@@ -57,7 +58,7 @@ impl Running {
             let spent = self.start.spent(cpu_seconds(&pid)?);
             holds().await.then_some(spent)
         };
-        wait(what, &mut self.child, EVERY, look).await
+        wait(what, &mut self.child, EVERY, GIVE_UP, look).await
     }
 
     async fn until_metric(&mut self, name: &str, least: u32) -> Spent {
@@ -89,8 +90,12 @@ impl Drop for Running {
     }
 }
 
+#[expect(
+    clippy::disallowed_methods,
+    reason = "a measurement lasts for a fixed time"
+)]
 async fn let_pass(time: Duration) {
-    timeout(time, std::future::pending::<()>()).await.ok();
+    tokio::time::sleep(time).await;
 }
 
 struct Startup {

@@ -14,8 +14,8 @@ use ipam_tests::say;
 use tokio::runtime::Runtime;
 use tokio::time::{interval, timeout};
 
-/// Maximum time of a wait. The longest is that for Calico's releases.
-const GIVE_UP: Duration = Duration::from_secs(900);
+/// Maximum time until the operator is ready, and from then until the end of its first audit.
+const GIVE_UP: Duration = Duration::from_secs(300);
 /// Time after the first audit at which the memory of the operator counts as settled.
 const SETTLE: Duration = Duration::from_secs(60);
 /// Maximum time in which the operator must end after SIGTERM.
@@ -181,11 +181,12 @@ async fn ended(child: &mut Child) -> ExitStatus {
     }
 }
 
-/// Polls until there is a result; returns `None` if the process ends before, or after [`GIVE_UP`].
+/// Polls until there is a result; returns `None` if the process ends before, or after `limit`.
 pub async fn wait<T>(
     what: &str,
     child: &mut Child,
     every: Duration,
+    limit: Duration,
     look: impl AsyncFn() -> Option<T>,
 ) -> Option<T> {
     let found = async {
@@ -198,9 +199,9 @@ pub async fn wait<T>(
         }
     };
     let why = tokio::select! {
-        found = timeout(GIVE_UP, found) => match found {
+        found = timeout(limit, found) => match found {
             Ok(found) => return Some(found),
-            Err(_) => format!("not within {} s", GIVE_UP.as_secs()),
+            Err(_) => format!("not within {} s", limit.as_secs()),
         },
         status = ended(child) => format!("the process ended before, with {status}"),
     };
@@ -217,6 +218,7 @@ async fn stages(child: &mut Child, port: u16, start: &Start, measured: &mut Meas
         "/readyz to answer 200",
         child,
         Duration::from_millis(50),
+        GIVE_UP,
         ready,
     )
     .await
@@ -236,6 +238,7 @@ async fn stages(child: &mut Child, port: u16, start: &Start, measured: &mut Meas
         "the metrics of the first audit",
         child,
         Duration::from_millis(250),
+        GIVE_UP,
         audited,
     )
     .await
