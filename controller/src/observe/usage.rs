@@ -51,15 +51,18 @@ pub fn usage(view: &View, ledger: &Ledger, census: &Census) -> UsageReport {
 }
 
 /// The sums of the cache, sorted by pool and node. Every pass builds a report, and collecting a map
-/// from sorted keys is several times quicker than inserting them.
+/// from sorted keys is quicker than inserting them.
 struct Sums<'a>(Vec<(&'a str, Option<&'a str>, Sum)>);
 
 impl<'a> Sums<'a> {
     fn of(cache: &'a Inventory) -> Self {
-        let mut sums = Vec::from_iter(cache.sums().map(|(pool, node, sum)| {
-            let pool = pool.map_or(NO_POOL, |pool| cache.tracker.pool_name(pool));
-            (pool, node.map(|node| cache.node_text(node)), sum)
-        }));
+        let mut sums: Vec<_> = cache
+            .sums()
+            .map(|(pool, node, sum)| {
+                let pool = pool.map_or(NO_POOL, |pool| cache.tracker.pool_name(pool));
+                (pool, node.map(|node| cache.node_text(node)), sum)
+            })
+            .collect();
         sums.sort_unstable_by_key(|&(pool, node, _)| (pool, node));
         Self(sums)
     }
