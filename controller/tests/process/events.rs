@@ -1,9 +1,7 @@
 //! Tests that kubectl shows the events of the operator.
 
-use std::process::Command;
-
 use ipam_objects::ApiGroup;
-use ipam_tests::control_plane::{ControlPlane, tool};
+use ipam_tests::control_plane::ControlPlane;
 
 use super::chart::until;
 use super::{Running, operator};
@@ -36,10 +34,7 @@ async fn kubectl_describes_the_events_of_a_node_and_of_a_pool_with_the_longest_n
         ("ippool", &pool, "PoolFull"),
     ] {
         until(&format!("the {kind} shows {reason}"), async || {
-            let mut kubectl = Command::new(tool("kubectl"));
-            kubectl.args(["describe", kind, name]);
-            kubectl.env("KUBECONFIG", plane.file("kubeconfig"));
-            let done = kubectl.env("KUBECACHEDIR", plane.file("cache")).output();
+            let done = plane.kubectl().args(["describe", kind, name]).output();
             String::from_utf8_lossy(&done.expect("runs").stdout).contains(reason)
         })
         .await;

@@ -1,9 +1,9 @@
 //! Users with limited permissions.
 
-use std::process::{Command, Output};
+use std::process::Output;
 use std::time::Duration;
 
-use ipam_tests::control_plane::{ControlPlane, create, tool};
+use ipam_tests::control_plane::{ControlPlane, create};
 use serde_json::{Value, json};
 use tokio::time::interval;
 
@@ -17,10 +17,8 @@ pub const CRONJOB: &str = "examples/ipamctl/cronjob.yaml";
 
 /// Runs kubectl as an administrator.
 pub fn kubectl(plane: &ControlPlane, line: &str) -> Output {
-    let mut kubectl = Command::new(tool("kubectl"));
+    let mut kubectl = plane.kubectl();
     kubectl.args(line.split(' ')).current_dir(repo("."));
-    kubectl.arg("--kubeconfig").arg(plane.file("kubeconfig"));
-    kubectl.arg("--cache-dir").arg(plane.file("kubectl"));
     kubectl.output().expect("runs")
 }
 

@@ -1,7 +1,5 @@
 //! Tests the emergency stop of the manual: an operator that is scaled to 0 stays stopped.
 
-use ipam_tests::control_plane::tool;
-
 use super::releases::{Installation, released_chart};
 use super::*;
 
@@ -9,12 +7,10 @@ impl Installation<'_> {
     /// Runs the command `kubectl scale` of the notes that Helm has printed.
     fn scale_as_in(&self, notes: &str) {
         let command = notes.lines().find(|line| line.contains(" scale deploy/"));
-        let done = std::process::Command::new(tool("kubectl"))
+        let done = self
+            .plane
+            .kubectl()
             .args(command.expect("a command").split_whitespace().skip(1))
-            .arg("--kubeconfig")
-            .arg(self.plane.file("kubeconfig"))
-            .arg("--cache-dir")
-            .arg(self.plane.file("kubectl-cache"))
             .output()
             .expect("runs");
         assert!(done.status.success(), "{done:?}");

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use ipam_client::Access;
-use ipam_tests::control_plane::{ControlPlane, tool};
+use ipam_tests::control_plane::ControlPlane;
 use serde_json::json;
 
 /// The service account of the controller, in the namespace `default`.
@@ -18,9 +18,8 @@ pub struct Calico {
 }
 
 fn kubectl(plane: &ControlPlane, words: &str, last: &str) {
-    let done = Command::new(tool("kubectl"))
-        .env("KUBECONFIG", plane.file("kubeconfig"))
-        .env("KUBECACHEDIR", plane.file("kubectl-cache"))
+    let done = plane
+        .kubectl()
         .args(words.split(' '))
         .arg(last)
         .output()

@@ -68,7 +68,7 @@ impl<'a> Program<'a> {
     /// Returns a program whose last argument is the kubeconfig.
     fn new(name: &'static str, path: &Path, args: &[&str]) -> Self {
         let path = path.to_owned();
-        let args = Vec::from_iter(args.iter().map(ToString::to_string));
+        let args: Vec<String> = args.iter().map(ToString::to_string).collect();
         Self::calling(name, move |access| {
             let mut command = Command::new(&path);
             command.args(&args).args(&access.kubeconfig);

@@ -1,8 +1,7 @@
 //! Leaks that can be planted again after a controller has released them. They are planted and
 //! counted in etcd, so that the API server's CPU time is spent on the controller.
 //!
-//! Each write has its own revision. The API server's cache counts as current once it has the first
-//! change of a revision, so a list could miss the rest of a transaction.
+//! Each write has its own revision, as it would through the API server.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
