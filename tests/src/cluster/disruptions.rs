@@ -1,7 +1,7 @@
 //! Faults of everything that the operator depends on, injected one after the other while addresses
 //! leak.
 //!
-//! `docs/performance.md` has the command that prints the times and request rates.
+//! `CONTRIBUTING.md` has the command that prints the times and request rates.
 
 mod stage;
 pub mod trial;
