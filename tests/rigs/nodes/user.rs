@@ -122,11 +122,11 @@ impl Cluster {
             .collect()
     }
 
-    /// Returns whether the leader shows an address conflict now.
-    pub async fn shows_conflict(&self) -> bool {
+    /// Returns whether the leader shows an address conflict now; `None` if it sends no diagnosis.
+    pub async fn shows_conflict(&self) -> Option<bool> {
         let status = self.terminal.shell("ipamctl status -o json").await.output;
-        assert!(status.contains("\"diagnosis\""), "no diagnosis: {status}");
-        status.contains(r#""kind": "shared-address""#)
+        let has_diagnosis = status.contains(r#""diagnosis": {"#);
+        has_diagnosis.then(|| status.contains(r#""kind": "shared-address""#))
     }
 
     /// Runs `doctor`, which must find the cluster healthy.

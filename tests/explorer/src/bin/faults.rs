@@ -103,7 +103,7 @@ fn check_test(
     for words in failures {
         let has_all = |line: &&str| words.iter().all(|word| line.contains(word));
         let line = printed.lines().find(has_all);
-        found.push(line.ok_or_else(|| format!("no failure has {words:?}"))?);
+        found.push(line.ok_or_else(|| format!("no failure has {words:?}:\n{printed}"))?);
     }
     Ok(found.join("; "))
 }

@@ -21,8 +21,9 @@ async fn until_conflicts_are_reported(cluster: &Cluster, sample: &Sample) {
     };
     let what = format!("the operator reports {} conflicts", conflicts.len());
     until(&what, are_reported).await;
-    let is_shown = cluster.shows_conflict().await;
-    cluster.expect(is_shown, "the operator's status shows no conflict");
+    // The standby may have logged them before the leader.
+    let is_shown = async || cluster.shows_conflict().await == Some(true);
+    until("the operator shows a conflict", is_shown).await;
 }
 
 pub async fn by_the_runbook(cluster: &mut Cluster) {
@@ -93,7 +94,7 @@ pub async fn by_the_runbook(cluster: &mut Cluster) {
     let are_protected = async || cluster.oracle.sample().await.unprotected().is_empty();
     until("all addresses in use are allocated", are_protected).await;
     cluster.oracle.excuse_lost_allocations(false);
-    let have_ended = async || !cluster.shows_conflict().await;
+    let have_ended = async || cluster.shows_conflict().await == Some(false);
     until("the operator shows no conflict", have_ended).await;
 
     // Steps 11 and 12. The earlier addresses of a rebooted pod stay allocated until it ends.

@@ -110,7 +110,8 @@ pub async fn leader_stops(cluster: &Cluster) {
     for command in [&explain, "ipamctl doctor -o wide"] {
         let screen = cluster.terminal.run(command).await;
         let fault = format!("`{command}` says that the leader does not work");
-        cluster.expect(!screen.says("not working"), &fault);
+        let is_blamed = screen.says("not working") || screen.says("stopped or failing");
+        cluster.expect(!is_blamed, &fault);
     }
     cluster.until_released(&first).await;
 
