@@ -32,9 +32,8 @@ fn chart() -> String {
 /// installation command with additional options.
 pub fn readme_install(options: &str) -> String {
     format!(
-        "sed \"s/REGISTRY/images.invalid/; s/TAG/$('{}')/; s/15m/{}s/\" '{}' > values.yaml &&\n\
+        "sed \"s/REGISTRY/images.invalid/; s/TAG/test/; s/15m/{}s/\" '{}' > values.yaml &&\n\
          {} {options}",
-        repo("release/tag").display(),
         GRACE.as_secs(),
         repo("examples/values.yaml").display(),
         documented_upgrade("README.md"),
