@@ -207,12 +207,10 @@ impl Drop for Cluster {
         let Ok(state) = std::fs::File::create(self.logs.join("end.log")) else {
             return;
         };
-        let mut kubectl = Command::new(tool("kubectl"));
+        let mut kubectl = self.plane.kubectl();
         kubectl
             .args(["get", "nodes,pods,leases,events", "-A", "-o", "wide"])
             .arg("--request-timeout=30s")
-            .env("KUBECONFIG", self.plane.file("kubeconfig"))
-            .env("KUBECACHEDIR", self.plane.file("cache"))
             .stdout(state);
         drop(kubectl.status());
     }
