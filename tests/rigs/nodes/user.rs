@@ -121,9 +121,10 @@ impl Cluster {
             .collect()
     }
 
-    /// Returns whether the leader shows an address conflict now; `None` if it sends no diagnosis.
+    /// Returns whether the leader shows an address conflict now; `None` if its diagnosis is null.
     pub async fn shows_conflict(&self) -> Option<bool> {
         let status = self.terminal.shell("ipamctl status -o json").await.output;
+        assert!(status.contains("\"diagnosis\""), "no diagnosis: {status}");
         let has_diagnosis = status.contains(r#""diagnosis": {"#);
         has_diagnosis.then(|| status.contains(r#""kind": "shared-address""#))
     }
