@@ -32,7 +32,7 @@ TESTS = "-p ipam-tests --test library --test memory --test churn --test laws --t
 # Tests of these binaries start a program or a server. One takes part only for the files that tests/data/mutants.judges names for it.
 SLOW_BINARIES = ("process", "server")
 TESTS += " -p ipam-diagnosis -p ipamctl --test process --test server"
-TESTS += " --config tests/tools/optimised-harness.toml"
+TESTS += " --config tests/tools/optimised.toml --config tests/tools/optimised-harness.toml"
 FOLDERS = {
     "accounting": "ipam-accounting",
     "ipam": "ipam",

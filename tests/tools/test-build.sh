@@ -1,4 +1,13 @@
-# shellcheck shell=bash
-# The scripts that build with the profile `test` source this file, so that they share one build.
-# .cargo/config.toml does not name the wrapper, because `cargo build` would then need bash.
-export RUSTC_WORKSPACE_WRAPPER=$PWD/tests/tools/rustc-wrapper
+# shellcheck shell=bash disable=SC2034
+# The scripts that build tests source this file, and pass `test_build` to Cargo.
+#
+# TEST_BUILD=quick      the build of a plain `cargo test`, which shares libraries with `cargo run`
+# TEST_BUILD=optimised  compiles three times as long, but simulations and servers need its speed
+case ${TEST_BUILD:-optimised} in
+  quick) test_build=() ;;
+  optimised) test_build=(--config "$PWD/tests/tools/optimised.toml") ;;
+  *)
+    echo "TEST_BUILD is \"$TEST_BUILD\", but must be quick or optimised" >&2
+    exit 2
+    ;;
+esac
