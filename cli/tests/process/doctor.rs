@@ -10,6 +10,7 @@ mod only_replica;
 mod operator_state;
 mod overlaps;
 mod permit;
+mod pool_modes;
 mod predictions;
 mod random_clusters;
 mod restarts;

@@ -6,7 +6,7 @@ use ipam::audit::{
 use ipam::model::{Config, PoolKind};
 use ipam::{Inventory, Row, Time};
 use ipam_objects::capabilities::{Capabilities, Feature};
-use serde_json::Value;
+use ipam_objects::wire::Encapsulation;
 
 use crate::assigner::installation;
 use crate::named_pools::{NamedPools, NamespaceRoom};
@@ -61,14 +61,11 @@ pub fn all_findings(
 pub fn tunnel_pools(pools: &[Row<PoolKind>]) -> Option<TunnelPools> {
     let mut found = TunnelPools::default();
     for pool in pools {
-        let object: Value = serde_json::from_str(pool.extra.text()?).ok()?;
-        let spec = &object["spec"];
-        let is_on = |field: &str| matches!(spec[field].as_str(), Some("Always" | "CrossSubnet"));
-        // Pools of early versions have the field `ipip` instead of the mode.
-        if is_on("ipipMode") || spec["ipipMode"].is_null() && spec["ipip"]["enabled"] == true {
+        let encapsulation = Encapsulation::read(pool)?;
+        if encapsulation.ipip {
             found.ipip.insert(pool.key.clone());
         }
-        if is_on("vxlanMode") {
+        if encapsulation.vxlan {
             found.vxlan.insert(pool.key.clone());
         }
     }

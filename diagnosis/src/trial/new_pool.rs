@@ -7,6 +7,7 @@ use ipam::model::{Allocatable, Pool, PoolKind};
 use ipam::pools::{Family, Use};
 use ipam::store::Row;
 use ipam_accounting::set::overlap;
+use ipam_objects::wire::{state_both_modes, stored_spec};
 use ipnet::IpNet;
 use serde_json::{Map, Value, json};
 
@@ -317,7 +318,7 @@ impl NewPool {
     fn settings(&self, facts: &Facts<'_>) -> Option<Map<String, Value>> {
         let model = model_of(facts.pools, &self.name, self.family());
         let mut spec = model
-            .and_then(stored_spec)
+            .and_then(spec_with_modes)
             .or_else(|| self.usual_settings(facts))?;
         spec.insert("blockSize".into(), self.pool.block_size.into());
         spec.insert("nodeSelector".into(), json!(self.pool.node_selector));
@@ -338,7 +339,7 @@ impl NewPool {
                 })
         };
         let mut all = facts.pools.iter().filter(is_used).map(|row| {
-            let mut spec = stored_spec(row)?;
+            let mut spec = spec_with_modes(row)?;
             spec.retain(|key, value| {
                 NETWORK_SETTINGS.contains(&key.as_str()) && !is_default(value)
             });
@@ -350,17 +351,19 @@ impl NewPool {
     }
 }
 
-fn stored_spec(row: &Row<PoolKind>) -> Option<Map<String, Value>> {
-    let object: Value = serde_json::from_str(row.extra.text()?).ok()?;
-    object["spec"].as_object().cloned()
+fn spec_with_modes(row: &Row<PoolKind>) -> Option<Map<String, Value>> {
+    let mut spec = stored_spec(row)?;
+    state_both_modes(&mut spec);
+    Some(spec)
 }
 
+/// Returns whether all components of Calico assume a value for a missing field. Felix does not
+/// assume the mode `Never`.
 fn is_default(value: &Value) -> bool {
     let defaults = [
         json!(null),
         json!(false),
         json!(""),
-        json!("Never"),
         json!("all()"),
         json!("Automatic"),
         json!(["Workload", "Tunnel"]),

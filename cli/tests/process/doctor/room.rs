@@ -62,6 +62,7 @@ fn a_new_pool_has_the_settings_of_the_full_one() {
     let cluster = full(0).change("IPPool", settings);
     let pool = pool_of(&cluster, &doctor(&cluster), "10.9.0.0");
     let want = json!({"cidr": "10.9.0.0/28", "blockSize": 29, "natOutgoing": true,
+        "ipipMode": "Never", "vxlanMode": "Never",
         "nodeSelector": "!has(edge) || x == 'y'", "disableBGPExport": true});
     assert_eq!(pool["spec"], want);
 }

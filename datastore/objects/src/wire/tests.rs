@@ -423,7 +423,8 @@ fn parts_of_a_pool_keep_its_settings_but_not_its_identity() {
             "apiVersion": "crd.projectcalico.org/v1", "kind": "IPPool",
             "metadata": {"name": "split-big-0", "labels": {"mine": "kept"},
                 "annotations": {"projectcalico.org/metadata": inside("")}},
-            "spec": {"cidr": "10.0.1.0/26", "blockSize": 27, "disabled": false, "ipipMode": "Always"},
+            "spec": {"cidr": "10.0.1.0/26", "blockSize": 27, "disabled": false,
+                "ipipMode": "Always", "vxlanMode": "Never"},
         })
     );
 }

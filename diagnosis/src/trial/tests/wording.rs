@@ -107,7 +107,7 @@ fn a_new_pool_has_the_encapsulation_of_the_pool_for_pods_or_else_no_command() {
     let object: Value = serde_json::from_str(&command.input.expect("an object")).expect("JSON");
     assert_eq!(
         object["spec"],
-        json!({"cidr": v4, "blockSize": 29, "ipipMode": "CrossSubnet"})
+        json!({"cidr": v4, "blockSize": 29, "ipipMode": "CrossSubnet", "vxlanMode": "Never"})
     );
     for (cluster, cidr) in [
         (pools.clone().pool("plain", "10.2.0.0/24"), v4),
