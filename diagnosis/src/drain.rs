@@ -7,6 +7,7 @@
 //!
 //! * The verdict is safe only if the pool is disabled, nothing holds, reports or requests one of its
 //!   addresses, and everything that could show the opposite was read and decoded.
+//! * It is not safe if all remaining pools of the same encapsulation and family lack a mode.
 //! * No command that disables the pool or restarts a pod is printed while other pools lack room
 //!   or would assign addresses that are in use, or while pods hang for an unknown reason.
 //! * No step relies on a rollout that a node which is not ready keeps from ending.
@@ -32,9 +33,9 @@ use self::residents::Residents;
 pub use self::residents::{Remedy, Resident, Templates};
 pub use self::room::Elsewhere;
 pub use self::steps::{Stage, WayBack};
-use crate::Facts;
 use crate::placement::UnfitPool;
 use crate::trial::Trial;
+use crate::{Affected, Facts, pool_modes};
 
 /// The pool that is to be drained, and what is known of its cluster.
 pub struct DrainInput<'a> {
@@ -62,7 +63,7 @@ pub struct DrainInput<'a> {
 pub enum DrainVerdict {
     /// The pool can be deleted.
     Safe,
-    /// The pool is enabled, or something uses or requests it.
+    /// The pool is enabled, something uses or requests it, or the remaining pools lack a mode.
     Unsafe,
     /// Nothing is known to use the pool, but objects are missing or cannot be decoded.
     Unknown,
@@ -116,6 +117,13 @@ impl Drain {
         let doubts = doubts::doubts(input, &pool);
         let unseen = doubts::unseen_requests(input, &pool, input.networks);
         let mut reasons = reasons(&pool, &residents);
+        let incomplete = pool_modes::left_without(&input.facts, &pool.row);
+        if !incomplete.is_empty() {
+            reasons.push(format!(
+                "no other pool with this encapsulation states both ipipMode and vxlanMode ({})",
+                Affected::of(incomplete.iter().map(|other| other.pool)).phrase(3)
+            ));
+        }
         let verdict = if !reasons.is_empty() {
             DrainVerdict::Unsafe
         } else if doubts.is_empty() && unseen.is_empty() && input.templates.doubt.is_none() {
@@ -147,6 +155,7 @@ impl Drain {
             disabling,
             closed,
             trial: &trial,
+            incomplete: &incomplete,
             hanging: &hanging::hanging_pods(input, &pool),
         };
         let stages = match verdict {

@@ -13,6 +13,7 @@
 //! | `message`, `pending` | the pods without an address, and the errors of their plugins |
 //! | `naming`, `need`, [`placement`] | what a pod asks of the pools, and its assignment in a copy |
 //! | `trial` | the check of every step that changes pools, reservations or settings |
+//! | `pool_modes` | the pools that can keep Felix from starting |
 //! | `unlocking` | the steps that lift the datastore lock |
 //! | `room`, `balancers` | who lacks room, and which remedy helps |
 //! | `waiting`, `room_advice` | [`Waiting`]: why pods have no address; [`RoomAdvice`] for other commands |
@@ -40,6 +41,7 @@ mod need;
 mod operator;
 mod pending;
 pub mod placement;
+mod pool_modes;
 mod problem;
 mod release_guard;
 mod restarts;
@@ -119,6 +121,7 @@ pub fn diagnose_with(facts: &Facts<'_>, forecast: &Forecast<'_>) -> Diagnosis {
     problems.extend(of_leaks);
     problems.extend(assigner::problem(facts));
     problems.extend(unusual_config(facts));
+    problems.extend(pool_modes::note(facts));
     problems.extend(findings::problems(&Facts {
         findings: Some(&findings),
         ..*facts

@@ -14,6 +14,7 @@ use super::residents::{Remedy, Resident, Residents};
 use super::room::Elsewhere;
 use crate::calico_node::DaemonSet;
 use crate::drain::DrainInput;
+use crate::pool_modes::{self, Incomplete};
 use crate::trial::{Refusal, Trial};
 use crate::{Command, Forecast, Step, capitalized};
 
@@ -86,6 +87,8 @@ pub(super) struct Plan<'a> {
     pub closed: Trial<'a>,
     /// The cluster as it is.
     pub trial: &'a Trial<'a>,
+    /// The pools that need their missing mode before the deletion.
+    pub incomplete: &'a [Incomplete<'a>],
     /// Pods that get no address for an unknown reason, as `namespace/name`.
     pub hanging: &'a [&'a str],
 }
@@ -115,7 +118,7 @@ impl<'a> Plan<'a> {
         )
     }
 
-    /// Returns the steps for a pool that is enabled or in use.
+    /// Returns the steps for a pool that cannot be deleted yet.
     pub(super) fn drain(&self, room: Option<&Elsewhere>) -> Vec<Stage> {
         let mut steps = room.map_or_else(Vec::new, |room| self.prepare_destination(room));
         if steps.is_empty() {
@@ -137,8 +140,22 @@ impl<'a> Plan<'a> {
                 steps.extend(obstacles);
             }
         }
+        steps.extend(self.state_missing_modes());
         steps.push(self.check_again());
         steps
+    }
+
+    fn state_missing_modes(&self) -> Option<Stage> {
+        if self.incomplete.is_empty() {
+            return None;
+        }
+        let why = format!(
+            "Before you delete the pool, another pool with its encapsulation must state both \
+             modes. Otherwise, {}.",
+            pool_modes::HARM
+        );
+        let patches = pool_modes::patches(&self.input.facts, self.incomplete);
+        Some(Stage::from_steps(&why, &patches, ""))
     }
 
     /// Returns the steps that disable the pool or replace pods, which need new pods to start.

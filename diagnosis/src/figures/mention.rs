@@ -54,6 +54,7 @@ impl ProblemKind {
             | Self::DisabledPool
             | Self::OutsidePools
             | Self::PoolUnusable
+            | Self::PoolLacksMode
             | Self::LimitWithoutStrictAffinity
             | Self::InvalidAnnotation
             | Self::NodeMissing

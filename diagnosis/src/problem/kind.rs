@@ -98,6 +98,8 @@ problem_kinds! {
     OutsidePools = "outside-pools",
     /// A pool has invalid settings.
     PoolUnusable = "pool-unusable",
+    /// An encapsulated pool states only one of `ipipMode` and `vxlanMode`.
+    PoolLacksMode = "pool-lacks-mode",
     /// `maxBlocksPerHost` is set without `strictAffinity`.
     LimitWithoutStrictAffinity = "limit-without-strict-affinity",
 
@@ -237,6 +239,7 @@ impl ProblemKind {
             | Self::DisabledPool
             | Self::OutsidePools
             | Self::PoolUnusable
+            | Self::PoolLacksMode
             | Self::LimitWithoutStrictAffinity
             | Self::InvalidAnnotation
             | Self::NodeMissing

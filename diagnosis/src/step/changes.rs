@@ -11,6 +11,7 @@
 //! | create a pool | The simulation passes. The user chooses the range. Encapsulation and NAT are copied from existing pools. |
 //! | create a reservation, change settings | The simulation passes. A reservation for nodes never covers a whole pool. |
 //! | enable or disable a pool | The simulation passes. The Tigera operator's Installation is changed first. Virtual machines that could not restart are listed. |
+//! | state a missing mode of a pool | The encapsulation does not change. |
 //! | delete a pool | `drain` reports that the deletion is safe. |
 //! | change a pool annotation, start a probe pod | The pods can get addresses from the other pools. |
 //! | delete a running pod, roll out a workload | The replacement pods can get addresses. |

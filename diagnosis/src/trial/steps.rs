@@ -97,7 +97,8 @@ impl Facts<'_> {
         (!unseen.is_empty()).then(|| any_of(&unseen))
     }
 
-    fn pool_object(&self, pool: &str) -> String {
+    /// Returns the name of a stored pool for kubectl.
+    pub(crate) fn pool_object(&self, pool: &str) -> String {
         format!("{}/{pool}", self.resource("ippools"))
     }
 }

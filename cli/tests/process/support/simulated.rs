@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::process::Command;
 
 use ipam_tests::lab::cluster::Cluster;
+use ipam_tests::lab::objects::merge;
 use serde_json::{Value, json};
 
 use crate::support::cluster::text;
@@ -82,6 +83,25 @@ pub fn created(command: &str) -> Value {
     let script = command.replace("kubectl create -f -", "cat");
     let output = Command::new("sh").args(["-c", &script]).output();
     serde_json::from_slice(&output.expect("runs").stdout).expect("JSON")
+}
+
+/// Returns a cluster after a printed command has patched one of its pools.
+pub fn patched(mut cluster: Cluster, command: &str) -> Cluster {
+    let words = shlex::split(command).expect("a command");
+    let words: Vec<&str> = words.iter().map(String::as_str).collect();
+    let ["kubectl", "patch", object, "--type", "merge", "-p", patch] = words[..] else {
+        panic!("not a patch: {command}");
+    };
+    let name = object.strip_prefix("ippools.crd.projectcalico.org/");
+    let pool = cluster
+        .0
+        .iter_mut()
+        .find(|o| o["kind"] == "IPPool" && o["metadata"]["name"].as_str() == name);
+    merge(
+        pool.expect("a pool"),
+        serde_json::from_str(patch).expect("JSON"),
+    );
+    cluster
 }
 
 /// Returns the prefix lengths that a text has without an address, such as `/24`.
