@@ -9,7 +9,7 @@ mod room;
 mod steps;
 mod wording;
 
-use std::cell::OnceCell;
+use std::cell::{OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 
 use ipam::audit::{AnyFinding, AnyFindingKind, FindingKind};
@@ -17,6 +17,8 @@ use ipam::pools::Family;
 
 use self::cause::Cause;
 use self::room::RoomRemedies;
+use crate::cut_off::LostTunnels;
+use crate::placement::FAMILIES;
 use crate::restarts::Restarts;
 use crate::room_advice::RoomAdvice;
 use crate::trial::Trial;
@@ -56,6 +58,9 @@ pub struct Remedies<'a> {
     trial: Option<Trial<'a>>,
     advice: OnceCell<Option<RoomAdvice<'a>>>,
     room: OnceCell<RoomRemedies<'a>>,
+    last_tunnel_pools: OnceCell<BTreeSet<&'a str>>,
+    /// The steps that restore the traffic for a cause. Thousands of findings may need the same.
+    cures: RefCell<BTreeMap<Cause, Vec<Step>>>,
 }
 
 impl<'a> Remedies<'a> {
@@ -74,6 +79,8 @@ impl<'a> Remedies<'a> {
             trial: Trial::new(facts),
             advice: OnceCell::new(),
             room: OnceCell::new(),
+            last_tunnel_pools: OnceCell::new(),
+            cures: RefCell::default(),
         };
         for finding in facts.findings.unwrap_or_default() {
             let name = finding.object.name.as_str();
@@ -116,6 +123,16 @@ impl<'a> Remedies<'a> {
             return steps;
         }
         self.steps(&cause, &[finding])
+    }
+
+    fn last_tunnel_pools(&self) -> &BTreeSet<&'a str> {
+        self.last_tunnel_pools.get_or_init(|| {
+            FAMILIES
+                .into_iter()
+                .flat_map(|family| LostTunnels::find(&self.facts, family))
+                .map(|lost| lost.pool)
+                .collect()
+        })
     }
 
     fn by_cause<'f>(&self, findings: &'f [AnyFinding]) -> BTreeMap<Cause, Vec<&'f AnyFinding>> {

@@ -13,7 +13,7 @@
 //! | `message`, `pending` | the pods without an address, and the errors of their plugins |
 //! | `naming`, `need`, [`placement`] | what a pod asks of the pools, and its assignment in a copy |
 //! | `trial` | the check of every step that changes pools, reservations or settings |
-//! | `pool_modes` | the pools that can keep Felix from starting |
+//! | `pool_modes`, `cut_off` | the states of pools that can stop the traffic of running pods |
 //! | `unlocking` | the steps that lift the datastore lock |
 //! | `room`, `balancers` | who lacks room, and which remedy helps |
 //! | `waiting`, `room_advice` | [`Waiting`]: why pods have no address; [`RoomAdvice`] for other commands |
@@ -28,6 +28,7 @@
 mod assigner;
 mod balancers;
 mod calico_node;
+mod cut_off;
 pub mod drain;
 mod facts;
 mod figures;
@@ -63,6 +64,8 @@ use std::collections::BTreeSet;
 pub use ipam_inspect::installed::{Breaker, Condition, Health, IdleLeader, OperatorState, Overdue};
 
 use self::balancers::Balancers;
+use self::cut_off::LostTunnels;
+pub use self::cut_off::used_without_pool;
 pub use self::facts::{Facts, Requests};
 use self::figures::Figures;
 pub use self::findings::{FindingGroup, Remedies};
@@ -76,7 +79,7 @@ pub use self::problem::{
     with_short_ids,
 };
 pub use self::release_guard::ReleaseGuard;
-use self::room::Shortages;
+use self::room::{Lack, Shortages};
 pub use self::room_advice::RoomAdvice;
 pub use self::step::{Command, Step, Target, capitalized, changes};
 pub use self::trial::{Refusal, creation_steps, default_pool, model_of};
@@ -95,6 +98,7 @@ pub fn diagnose_with(facts: &Facts<'_>, forecast: &Forecast<'_>) -> Diagnosis {
     let mut findings = Cow::from(facts.findings.unwrap_or_default());
     let mut problems = Vec::new();
     let mut short_pools = BTreeSet::<String>::new();
+    let mut without_pool = BTreeSet::new();
     let mut waiting = Waiting::default();
     if let Some(mut shortages) = Shortages::survey(facts) {
         waiting = Waiting::all(facts, forecast, &mut shortages);
@@ -103,6 +107,13 @@ pub fn diagnose_with(facts: &Facts<'_>, forecast: &Forecast<'_>) -> Diagnosis {
         problems.extend(waiting.problems());
         problems.extend(shortages.low_nodes());
         short_pools.extend(shortages.all.keys().flat_map(|key| key.pools.clone()));
+        without_pool.extend(
+            shortages
+                .all
+                .keys()
+                .filter(|key| key.lack == Lack::NoPool)
+                .map(|key| key.family),
+        );
         findings = symptoms::unexplained(facts, &shortages, &waiting);
     } else {
         let areas = [Area::Pools, Area::Pods, Area::Nodes];
@@ -122,6 +133,17 @@ pub fn diagnose_with(facts: &Facts<'_>, forecast: &Forecast<'_>) -> Diagnosis {
     problems.extend(assigner::problem(facts));
     problems.extend(unusual_config(facts));
     problems.extend(pool_modes::note(facts));
+    // The problem of a family without any enabled pool mentions its tunnels.
+    for family in placement::FAMILIES
+        .into_iter()
+        .filter(|family| !without_pool.contains(family))
+    {
+        problems.extend(
+            LostTunnels::find(facts, family)
+                .iter()
+                .map(|lost| lost.problem(facts)),
+        );
+    }
     problems.extend(findings::problems(&Facts {
         findings: Some(&findings),
         ..*facts

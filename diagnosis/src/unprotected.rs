@@ -7,6 +7,7 @@ use ipam_accounting::plural::quantity;
 use ipam_inspect::adoption::{Case, Unadoptable, case_of_finding};
 use ipnet::IpNet;
 
+use crate::cut_off::UNREACHABLE;
 use crate::trial::{Harm, Trial, check_reservation, despite};
 use crate::{Affected, Area, Command, Facts, Problem, ProblemKind, Severity, Step, changes};
 
@@ -31,10 +32,12 @@ pub(crate) fn problems(
     let lost = cases.iter().filter(is_lost).count();
     if lost > 0 {
         let lost = quantity(lost, "address is", "addresses are");
-        evidence.push(format!(
-            "{lost} not in any block. This can happen after an etcd restore or after a block is \
-             deleted"
-        ));
+        let mut text =
+            format!("{lost} not in any block, as after an etcd restore or the deletion of a block");
+        if cases.iter().filter(is_lost).any(Case::is_unprotected) {
+            text += &format!(". Pods {UNREACHABLE}");
+        }
+        evidence.push(text);
     }
     let operator = facts.operator.state();
     if operator.is_some_and(|operator| operator.adopts && operator.enforces && !operator.paused) {

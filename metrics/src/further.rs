@@ -115,6 +115,9 @@ series! {
         "Unix time at which the last consistency check finished.";
     USED_UNALLOCATED "ipam_used_unallocated" Gauge Active ["ippool"]
         "Number of addresses in the pool that pods or tunnels use without an allocation.";
+    USED_WITHOUT_POOL "ipam_used_without_pool" Gauge Active ["ip_version"]
+        "Number of addresses that pods use in blocks that belong to no pool. Not exported while a \
+         pool cannot be decoded.";
     RECLAIMED "ipam_gc_reclamations_total" Counter Always ["ippool", "reason"]
         "Number of leaked addresses released by the operator.";
     REFUSALS "ipam_gc_refusals_total" Counter Always ["reason"]

@@ -79,7 +79,9 @@ alerts! {
          M(ipam_ippool_allocatable) == 1) == 0 or M(ipam_pods_without_pool) > 0"
         "No IPv{{ $labels.ip_version }} addresses are left for pods$cluster."
         "All IP pools that pods use by default are full, or no node has such a pool, so new pods \
-         are stuck in ContainerCreating. Run `ipamctl doctor` to see how to free or add addresses.";
+         are stuck in ContainerCreating. If a pool was deleted or the last VXLAN pool is disabled, \
+         running pods may also be unreachable. Run `ipamctl doctor` to see how to free or add \
+         addresses.";
     // `used-by-other` changes its kind once the owner reports the address too. Its timer keeps
     // running until the alert for the new kind fires.
     IPAMAddressConflict Critical "2m"
@@ -96,8 +98,16 @@ alerts! {
          M(ipam_ippool_allocatable) == 0) > 0"
         "{{ $value }} IP [address||addresses]$cluster [is||are] in use but not allocated."
         "Running pods or tunnels use addresses that Calico IPAM considers unallocated and may \
-         assign to new pods. This can happen after an etcd restore. Run `ipamctl adopt` to \
-         restore the allocations, then run `ipamctl doctor` to check for address conflicts.";
+         assign to new pods. This can happen after an etcd restore. Pods whose block was lost may \
+         be unreachable from other nodes. Run `ipamctl adopt` to restore the allocations, then \
+         run `ipamctl doctor` to check for address conflicts.";
+    IPAMPoolDeleted Warning "5m"
+        "M(ipam_used_without_pool) > 0"
+        "Pods$cluster use {{ $value }} IPv{{ $labels.ip_version }} [address||addresses] from a \
+         deleted IP pool."
+        "These pods may be unreachable from other nodes, and may have lost outgoing NAT. Run \
+         `ipamctl doctor` to see whether you can restore the pool, which is quicker than \
+         restarting the pods.";
     IPAMAuditDecisionContradicted Warning "1m"
         "sum without ($replica) (increase(ipam_gc_audit_contradicted_total{$sel}[1h])) > 0"
         "In enforce mode, ipam-operator$cluster would have released an address that turned out to \
@@ -216,8 +226,9 @@ alerts! {
         "The consistency check found {{ $value }} IPAM [inconsistency||inconsistencies]$cluster \
          ({{ $labels.kind }})."
         "Some IPAM objects do not match each other, or do not match the addresses that pods and \
-         nodes report. Running pods are usually not affected. Run `ipamctl doctor` to see the \
-         causes and fixes.";
+         nodes report. Pods may be unreachable if their pool or block was deleted, or if the \
+         last pool for VXLAN tunnels is disabled. Run `ipamctl doctor` to see the causes and \
+         fixes.";
     IPAMOperatorAbsent Warning "15m"
         "(group by (cluster) (last_over_time(up{$sel, cluster!=\"\"}[24h])) unless on (cluster) \
          up{$sel} == 1) or on () absent(up{$sel} == 1)"

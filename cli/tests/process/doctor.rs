@@ -2,6 +2,7 @@
 
 mod calico_controller;
 mod contexts;
+mod cut_off;
 mod following;
 mod gaps;
 mod known_causes;

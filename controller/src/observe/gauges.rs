@@ -11,6 +11,7 @@ use ipam_accounting::inventory::{BlockOwner, CachedBlock, NO_POOL, Slot};
 use ipam_accounting::schedule::{HeldBy, LeakState, Member, NodeState, departed};
 use ipam_accounting::tracker::{Counts, PoolId};
 use ipam_accounting::{Evidence as _, Time, Verdict, VerdictKind, judge};
+use ipam_diagnosis::used_without_pool;
 use ipam_inspect::block_limit::nodes_at_limit;
 use ipam_inspect::release_rules::AnyLeakState;
 use ipam_metrics::{Samples, further as series};
@@ -157,6 +158,7 @@ impl<'a> Gauges<'a> {
     pub fn samples(&self, config: &Config, census: &Census) -> Samples {
         let mut out = Samples::default();
         self.add_pools(config, &mut out);
+        self.add_deleted_pools(&mut out);
         self.add_leaks(census, &mut out);
         self.add_departed_nodes(&mut out);
         out.set(
@@ -233,6 +235,17 @@ impl<'a> Gauges<'a> {
                 &[version],
                 self.at_limit(config, family).len() as u64,
             );
+        }
+    }
+
+    fn add_deleted_pools(&self, out: &mut Samples) {
+        let cache = &self.view.cache;
+        if cache.holds.unknown_pools || self.view.missing.pools {
+            return;
+        }
+        for (family, version) in FAMILIES {
+            let addresses = used_without_pool(cache, family).count() as u64;
+            out.count(&series::USED_WITHOUT_POOL, &[version], addresses);
         }
     }
 

@@ -11,6 +11,7 @@ use ipam_accounting::facts::Lookup;
 
 use super::{Remedies, is_problem};
 use crate::Facts;
+use crate::cut_off::pod_at;
 
 /// A cause, the worst first.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -38,6 +39,10 @@ pub(super) enum Cause {
     BlocksOverlap,
     /// Pods get no address; the index of their shortage, if that is known.
     Room(Option<usize>),
+    /// Pods use blocks whose pool was deleted.
+    DeletedPool(Family),
+    /// Pods use a disabled pool that was the last one for VXLAN tunnels.
+    LastTunnelPool(String),
     StrictAffinityRequired,
     /// calico-node does not start, because a dead Node has the address of its own.
     NodeAddressTaken,
@@ -219,10 +224,19 @@ impl Remedies<'_> {
         let around = pools.filter(|p| p.value.cidr.as_ref().is_ok_and(|c| c.contains(&ip)));
         match around.min_by_key(|pool| !pool.value.deleting) {
             Some(pool) if pool.value.deleting => return Cause::DeletingPool(pool.key.clone()),
+            Some(pool) if self.last_tunnel_pools().contains(pool.key.as_str()) => {
+                return Cause::LastTunnelPool(pool.key.clone());
+            }
             Some(pool) => return Cause::DisabledPool(pool.key.clone()),
             None => {}
         }
         let cache = self.facts.cache;
+        if cache
+            .allocations_at(ip)
+            .any(|(_, block, slot)| pod_at(cache, block, slot).is_some())
+        {
+            return Cause::DeletedPool(family);
+        }
         let is_on_foreign_node = |pod| match cache.pod(pod) {
             Lookup::Seen(facts) => facts
                 .node

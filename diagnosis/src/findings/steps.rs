@@ -14,7 +14,7 @@ use crate::restarts::Restart;
 use crate::room::require_strict_affinity;
 use crate::step::first_steps;
 use crate::trial::{Trial, edit_pool};
-use crate::{Affected, Command, Lock, OperatorPresence, Step, changes, runbooks};
+use crate::{Affected, Command, Lock, OperatorPresence, Step, changes, cut_off, runbooks};
 
 /// Maximum number of addresses or nodes in one command.
 const MAX_NAMES: usize = 10;
@@ -102,11 +102,12 @@ impl Remedies<'_> {
                 "unless you plan to enable the pool again, see how to move the pods out of it",
                 Command::ipamctl("drain").value(pool),
             )],
-            Cause::OutsidePools => self.restart(Restart {
-                pods: self.pods_of(findings),
-                effect: "gives each replacement pod an address from an enabled pool",
-                ..Restart::default()
-            }),
+            Cause::DeletedPool(family) => {
+                let restoration = || cut_off::restoration(&self.facts, *family).into_iter().collect();
+                [self.cure(cause, restoration), self.move_into_pools(findings)].concat()
+            }
+            Cause::LastTunnelPool(pool) => self.cure(cause, || cut_off::enable_for_tunnels(&self.facts, pool)),
+            Cause::OutsidePools => self.move_into_pools(findings),
             Cause::PoolUnusable => first_steps(names(findings).into_iter().map(|pool| {
                 let text =
                     "correct the pool's selector if it is invalid. If the CIDR or block size is \
@@ -150,6 +151,22 @@ impl Remedies<'_> {
             )],
             Cause::Unknown => Vec::new(),
         }
+    }
+
+    fn cure(&self, cause: &Cause, find: impl FnOnce() -> Vec<Step>) -> Vec<Step> {
+        self.cures
+            .borrow_mut()
+            .entry(cause.clone())
+            .or_insert_with(find)
+            .clone()
+    }
+
+    fn move_into_pools(&self, findings: &[&AnyFinding]) -> Vec<Step> {
+        self.restart(Restart {
+            pods: self.pods_of(findings),
+            effect: "gives each replacement pod an address from an enabled pool",
+            ..Restart::default()
+        })
     }
 
     /// Returns whether the operator corrects handles and affinities by itself.

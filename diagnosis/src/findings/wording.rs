@@ -4,6 +4,7 @@ use ipam_accounting::plural::quantity;
 
 use super::Remedies;
 use super::cause::Cause;
+use crate::cut_off::UNREACHABLE;
 use crate::{Area, Problem, ProblemKind, Severity};
 
 /// The parts of a problem that depend only on its cause.
@@ -34,6 +35,7 @@ fn wording(cause: &Cause) -> Option<Wording> {
         Cause::AssignerUnknown
         | Cause::Unallocated
         | Cause::Room(_)
+        | Cause::LastTunnelPool(_)
         | Cause::ReservedAllocated
         | Cause::OtherIpam
         | Cause::Unknown => return None,
@@ -179,6 +181,13 @@ fn wording(cause: &Cause) -> Option<Wording> {
             "address in use belongs to a disabled pool",
             "addresses in use belong to a disabled pool"
         ),
+        Cause::DeletedPool(_) => wording!(
+            OutsidePools,
+            Pools,
+            Outage,
+            "address in use is from a deleted pool",
+            "addresses in use are from a deleted pool"
+        ),
         Cause::OutsidePools => wording!(
             OutsidePools,
             Pools,
@@ -298,6 +307,8 @@ impl Remedies<'_> {
             (Cause::NodeAddressTaken, _) => {
                 problem.with_detail("other Nodes, which are not ready, have the same IP addresses")
             }
+            (Cause::DeletedPool(_), 1) => problem.with_detail(format!("its pod {UNREACHABLE}")),
+            (Cause::DeletedPool(_), _) => problem.with_detail(format!("their pods {UNREACHABLE}")),
             _ => problem,
         })
     }

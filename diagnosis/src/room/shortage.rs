@@ -403,6 +403,12 @@ impl Shortage {
                 .splice(..0, required_by_tigera(facts, key.family));
             problem.evidence.extend(deleting_pools(facts, key.family));
         }
+        if key.lack == Lack::NoPool
+            && let Some(impact) = crate::cut_off::without_enabled_pool(facts, key.family)
+        {
+            problem.severity = Severity::Outage;
+            problem.evidence.insert(0, impact);
+        }
         let own: BTreeSet<_> = self.namings.namespaces().collect();
         if !own.is_empty() && !self.full_nodes.is_empty() {
             problem.evidence.extend(users.others(&key.pools, &own));

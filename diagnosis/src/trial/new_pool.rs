@@ -13,7 +13,7 @@ use serde_json::{Map, Value, json};
 
 use super::Trial;
 use crate::facts::cidrs_of;
-use crate::{Command, Facts, Step, changes, runbooks};
+use crate::{Command, Facts, Step, changes, runbooks, used_without_pool};
 
 /// Prefix length of the largest pool that is advised.
 const LARGEST: u8 = 8;
@@ -316,6 +316,10 @@ impl NewPool {
     /// Returns its fields other than the CIDR, without those that have their default; `None` if
     /// there is no pool to copy them from.
     fn settings(&self, facts: &Facts<'_>) -> Option<Map<String, Value>> {
+        // The pods of a deleted pool depend on its own settings.
+        if used_without_pool(facts.cache, self.family()).any(|(_, ip)| self.cidr.contains(&ip)) {
+            return None;
+        }
         let model = model_of(facts.pools, &self.name, self.family());
         let mut spec = model
             .and_then(spec_with_modes)

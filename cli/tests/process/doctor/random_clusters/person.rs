@@ -247,7 +247,12 @@ impl Person {
         let examples: Vec<&str> = list(&problem["examples"]).iter().map(text).collect();
         let affected = problem["affected"].as_u64().unwrap_or_default() as usize;
         self.pods = rules::pods_of(&self.world.record, &examples, affected);
-        self.take_all(&Step::from_json(&problem["steps"]))
+        let mut steps = Step::from_json(&problem["steps"]);
+        // This person takes the restarts, which are the alternative to restoring the pool.
+        if problem["kind"] == "outside-pools" {
+            steps.retain(|step| !step.text.contains("#restoring-a-pool"));
+        }
+        self.take_all(&steps)
     }
 
     /// Takes the steps of one remedy, and judges their joint effect.

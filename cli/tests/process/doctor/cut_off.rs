@@ -1,0 +1,161 @@
+//! Running pods that may have lost their routes, and the quickest cure.
+
+use ipam_tests::lab::cluster::Cluster;
+use serde_json::{Value, json};
+
+use crate::support::cluster::{printed, text};
+use crate::support::diagnosed::Diagnosed;
+use crate::support::simulated::patched;
+use crate::support::wording::wording;
+
+const RESTORING: &str = "#restoring-a-pool";
+
+fn vxlan() -> Value {
+    json!({"vxlanMode": "Always", "ipipMode": "Never"})
+}
+
+/// Returns two nodes with a pod each, and no pool.
+fn running() -> Cluster {
+    Cluster::new("v3.32.1")
+        .node("a")
+        .labelled("zone", "a")
+        .node("b")
+        .used("10.0.0.0/29", "a", 1)
+        .used("10.0.0.128/29", "b", 1)
+}
+
+fn beside_another_pool() -> Cluster {
+    running().pool("new", "10.1.0.0/24")
+}
+
+/// Diagnoses a cluster, and asserts whether it warns of lost traffic.
+#[track_caller]
+fn doctor(cluster: &Cluster, warns: bool) -> Diagnosed {
+    let found = Diagnosed::of(cluster, &["--complete", "IPPool"]);
+    assert_eq!(
+        found.item.to_string().contains("unreachable"),
+        warns,
+        "{:#}",
+        found.item
+    );
+    found
+}
+
+#[test]
+fn a_deleted_pool_is_restored_before_its_pods_are_restarted() {
+    let wording = wording!();
+    let cluster = beside_another_pool();
+    let found = doctor(&cluster, true);
+    found
+        .needs(&["outside-pools"])
+        .affects(&["10.0.0.0", "10.0.0.128"])
+        .suggests(&["delete pod"])
+        .worded(&wording);
+    let problem = &found.problems()[0];
+    assert_eq!(problem["severity"], "outage");
+    assert!(
+        text(&problem["steps"][0]["text"]).contains(RESTORING),
+        "{problem:#}"
+    );
+    for name in ["old", "new-2"] {
+        printed(
+            &cluster,
+            &format!("simulate --add-pool {name}=10.0.0.0/24 --block-size {name}=29"),
+        )
+        .mentions(&[RESTORING])
+        .never_suggests(&["kubectl create"]);
+    }
+    doctor(&cluster.pool("old", "10.0.0.0/24"), false).reports(&[]);
+}
+
+#[test]
+fn a_deleted_pool_is_not_restored_over_a_pool_a_node_or_a_service() {
+    for cluster in [
+        beside_another_pool().pool("within", "10.0.0.64/26"),
+        beside_another_pool()
+            .node("c")
+            .annotated("projectcalico.org/IPv4Address", "10.0.0.70/26"),
+        beside_another_pool().service("dns", "10.0.0.70"),
+    ] {
+        doctor(&cluster, true)
+            .needs(&["outside-pools"])
+            .suggests(&["delete pod"]);
+        printed(&cluster, "doctor -o wide").omits(&[RESTORING]);
+    }
+}
+
+#[test]
+fn the_only_pool_keeps_its_steps() {
+    let wording = wording!();
+    doctor(&running(), true)
+        .needs(&["no-pool"])
+        .suggests(&["--add-pool"])
+        .worded(&wording);
+    let disabled = running().pool("old", "10.0.0.0/24").disabled();
+    doctor(&disabled, false).needs(&["no-pool"]);
+    doctor(&disabled.spec(vxlan()), true)
+        .needs(&["no-pool"])
+        .suggests(&[r#"{"disabled":false}"#])
+        .worded(&wording);
+}
+
+#[test]
+fn pods_keep_their_routes_in_a_retired_pool_and_with_another_plugin() {
+    let both = beside_another_pool()
+        .spec(vxlan())
+        .pool("old", "10.0.0.0/24")
+        .spec(vxlan());
+    let deleting = json!({"metadata": {"deletionTimestamp": "2026-01-01T00:00:00Z"}});
+    doctor(&both.clone().disabled(), false)
+        .needs(&["disabled-pool"])
+        .suggests(&["drain old"]);
+    doctor(&both.clone().with(deleting), false)
+        .needs(&["deleting-pool"])
+        .suggests(&["drain old"]);
+    doctor(&both.pod("foreign", "a", "192.168.0.5"), false).needs(&["outside-pools"]);
+}
+
+#[test]
+fn the_last_pool_for_vxlan_tunnels_is_enabled_again() {
+    let wording = wording!();
+    let old = |cluster: Cluster| cluster.pool("old", "10.0.0.0/24").spec(vxlan());
+    let successor = |spec| beside_another_pool().spec(vxlan()).spec(spec);
+    let only_pods = json!({"allowedUses": ["Workload"]});
+    let only_zone_a =
+        successor(json!({"nodeSelector": "zone == 'a'"})).pool("plain", "10.2.0.0/24");
+    let separate = old(running())
+        .spec(only_pods.clone())
+        .block("10.3.0.0/29", "a", &[])
+        .pool("tunnels", "10.3.0.0/24")
+        .spec(vxlan())
+        .spec(json!({"allowedUses": ["Tunnel"]}));
+    let all = ["ns/p-10.0.0.0", "ns/p-10.0.0.128"];
+    for (cluster, pods) in [
+        (old(beside_another_pool()), &all[..]),
+        (old(successor(only_pods)), &all),
+        (old(only_zone_a), &all[1..]),
+        (separate, &all),
+    ] {
+        let cluster = cluster.disabled();
+        let found = doctor(&cluster, true);
+        found
+            .needs(&["disabled-pool"])
+            .affects(pods)
+            .worded(&wording);
+        doctor(&patched(cluster, found.commands()[0]), false).reports(&[]);
+    }
+    let drained = running()
+        .pool("plain", "10.0.0.0/24")
+        .pool("old", "10.1.0.0/24");
+    doctor(&drained.spec(vxlan()).disabled(), false).reports(&[]);
+}
+
+#[test]
+fn only_a_lost_block_takes_the_route_of_an_unallocated_address() {
+    let cluster = running().pool("p", "10.0.0.0/24");
+    for (ip, is_lost) in [("10.0.0.9", true), ("10.0.0.1", false)] {
+        doctor(&cluster.clone().pod("db", "a", ip), is_lost)
+            .needs(&["used-unallocated"])
+            .suggests(&["ipamctl adopt"]);
+    }
+}
