@@ -34,7 +34,7 @@ jobs:
     # If a job for macOS has failed, the release lacks only its package.
     if: ${{ !cancelled() }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 240
+    timeout-minutes: 360
     permissions:
       contents: write
       packages: write
@@ -51,6 +51,7 @@ jobs:
       # What is published is built from scratch, so this workflow names no build to keep.
       - uses: ./.github/actions/tools
       - run: .ci/run
+      - run: tests/run long variants explorer
       - run: |
           apt-get install -y -qq gh
           tests/tools/install --image-packages >> "$GITHUB_PATH"

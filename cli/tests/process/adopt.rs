@@ -320,13 +320,13 @@ async fn restores_lost_blocks(group: ApiGroup) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-#[ignore = "run by tests/long/variants"]
+#[ignore = "needs tests/tools"]
 async fn lost_blocks_are_restored_in_v1() {
     restores_lost_blocks(ApiGroup::V1).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-#[ignore = "needs tests/tools"]
+#[ignore = "run by tests/long/variants"]
 async fn lost_blocks_are_restored_in_v3() {
     restores_lost_blocks(ApiGroup::V3).await;
 }

@@ -483,13 +483,13 @@ async fn deleted_blocks_return(group: ApiGroup) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by tests/long/variants"]
+#[ignore = "needs tests/tools"]
 async fn deleted_blocks_return_with_their_owners_handles_and_affinities_v1() {
     deleted_blocks_return(ApiGroup::V1).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs tests/tools"]
+#[ignore = "run by tests/long/variants"]
 async fn deleted_blocks_return_with_their_owners_handles_and_affinities_v3() {
     deleted_blocks_return(ApiGroup::V3).await;
 }

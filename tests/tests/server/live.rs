@@ -155,14 +155,14 @@ async fn on_the_example(group: ApiGroup, file: &str) {
 }
 
 #[tokio::test]
-#[ignore = "run by tests/long/variants"]
+#[ignore = "needs tests/tools"]
 async fn reads_and_updates_the_example_cluster_with_v1() {
     let (group, file) = EXAMPLES[0];
     on_the_example(group, file).await;
 }
 
 #[tokio::test]
-#[ignore = "needs tests/tools"]
+#[ignore = "run by tests/long/variants"]
 async fn reads_and_updates_the_example_cluster_with_v3() {
     let (group, file) = EXAMPLES[1];
     on_the_example(group, file).await;

@@ -119,13 +119,13 @@ async fn on_a_server(group: ApiGroup, file: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by tests/long/variants"]
+#[ignore = "needs tests/tools"]
 async fn the_findings_agree_on_a_v1_cluster() {
     on_a_server(ApiGroup::V1, "examples/leaky-cluster.yaml").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs tests/tools"]
+#[ignore = "run by tests/long/variants"]
 async fn the_findings_agree_on_a_v3_cluster() {
     on_a_server(ApiGroup::V3, "examples/leaky-cluster.v3.yaml").await;
 }

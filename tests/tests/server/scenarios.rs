@@ -40,13 +40,13 @@ async fn on_a_server(group: ApiGroup) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by tests/long/variants"]
+#[ignore = "needs tests/tools"]
 async fn every_scenario_passes_on_a_v1_server() {
     on_a_server(ApiGroup::V1).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs tests/tools"]
+#[ignore = "run by tests/long/variants"]
 async fn every_scenario_passes_on_a_v3_server() {
     on_a_server(ApiGroup::V3).await;
 }
