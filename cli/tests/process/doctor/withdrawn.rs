@@ -66,6 +66,20 @@ fn drain_raises_a_limit_that_no_pool_would_get_around() {
 }
 
 #[test]
+fn drain_raises_no_limit_for_a_tunnel_that_lacks_a_pool() {
+    let tunnel = json!({"node": "a", "type": "vxlanTunnelAddress"});
+    let cluster = one_node()
+        .change("Node", json!({"metadata": {"annotations": {"projectcalico.org/IPv4VXLANTunnelAddr": "10.0.0.8"}}}))
+        .block("10.0.0.8/29", "a", &[tunnel])
+        .pool("old", "10.0.0.0/24")
+        .spec(json!({"vxlanMode": "Always", "ipipMode": "Never"}))
+        .pool("plain", "10.1.0.0/24");
+    printed(&cluster, "drain old")
+        .suggests(&["--add-pool old-2=CIDR"])
+        .never_suggests(&["--max-blocks-per-host"]);
+}
+
+#[test]
 fn drain_asks_for_one_pool_for_a_load_balancer() {
     let manual = json!({"allowedUses": ["LoadBalancer"], "assignmentMode": "Manual"});
     let owner = json!({"namespace": "ns", "service": "front", "type": "LoadBalancer"});

@@ -220,13 +220,19 @@ impl Plan<'_> {
                 .for_nodes(missing.values().copied(), 0),
             limit: limit.saturating_mul(2),
         };
+        let mut moving = BTreeMap::<_, u128>::new();
+        for ((node, _), count) in &self.residents.moves.pods {
+            *moving.entry(*node).or_default() += *count as u128;
+        }
         for (name, count) in missing {
             let Some(node) = facts.cache.node_id(name) else {
                 continue;
             };
             let room = need.room(&mut survey, &Host::of(facts.cache, node));
-            if let lack @ (Lack::BlockLimit | Lack::NoNewBlocks) =
-                Key::of(facts, node, &need, &room).lack
+            // A limit that leaves an address to spare is not the cause of the shortage.
+            if room.total() <= moving.get(&node).copied().unwrap_or_default()
+                && let lack @ (Lack::BlockLimit | Lack::NoNewBlocks) =
+                    Key::of(facts, node, &need, &room).lack
             {
                 growth.lack = lack;
             }
