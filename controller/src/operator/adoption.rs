@@ -114,9 +114,18 @@ impl Operator {
         confirmed: &Survey,
         observer: &mut Observer,
     ) -> Option<DueAdoption> {
-        let new = self.view.unallocated.record(read, &confirmed.cases);
+        // The read may have been due only to a pod that it has refuted.
+        let view = &self.view;
+        let mut cases = confirmed.cases.clone();
+        cases.retain(|case| {
+            view.unallocated.is_adoptable(case.ip)
+                || view
+                    .strangers
+                    .has_settled(case.ip, &case.pods(), &view.cache)
+        });
+        let new = self.view.unallocated.record(read, &cases);
         observer.observe_unallocated(&new);
-        self.record_strangers(read, &confirmed.cases);
+        self.record_strangers(read, &cases);
         self.dismiss_foreign(read);
         if !self.may_adopt() {
             return None;

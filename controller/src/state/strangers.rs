@@ -11,14 +11,16 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use ipam::audit::{AnyFinding, AnyFindingKind, FindingKind, ObjectName};
-use ipam::store::RowEvent;
+use ipam::model::PoolKind;
+use ipam::store::{Row, RowEvent};
 use ipam_accounting::facts::{Lookup, NodeId, OwnerClass, PodId, UnixSeconds};
 use ipam_accounting::inventory::{Reporter, Slot};
 use ipam_accounting::{Evidence as _, Inventory, Time};
 use ipam_client::object::Name;
 use ipam_objects::Update;
+use ipnet::IpNet;
 
-use crate::state::unallocated::is_in_pool;
+use crate::state::unallocated::SETTLE;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum User {
@@ -51,6 +53,10 @@ impl User {
         Some((namespace.into(), name.into()))
     }
 
+    fn is_node_or_among(self, pods: &[Name], cache: &Inventory) -> bool {
+        self.pod_name(cache).is_none_or(|name| pods.contains(&name))
+    }
+
     fn reporter(self, cache: &Inventory) -> Reporter {
         match self {
             Self::Pod(pod, _) => Reporter::Pod(cache.pod_text(pod).into()),
@@ -64,9 +70,10 @@ pub(crate) fn is_allocated(cache: &Inventory, ip: IpAddr) -> bool {
     cache.allocations_at(ip).next().is_some()
 }
 
-/// Returns the strangers that the cache shows at an address.
-fn strangers_at(cache: &Inventory, ip: IpAddr) -> Vec<User> {
-    if !is_allocated(cache, ip) && !is_in_pool(cache, ip) {
+/// Returns the strangers that the cache shows at an address. An unallocated address has none outside
+/// the `enabled` pools, because nobody else can get it.
+fn strangers_at(cache: &Inventory, enabled: &[IpNet], ip: IpAddr) -> Vec<User> {
+    if !is_allocated(cache, ip) && !enabled.iter().any(|pool| pool.contains(&ip)) {
         return Vec::new();
     }
     let pods = cache.reporters(ip).filter_map(|pod| match cache.pod(pod) {
@@ -97,6 +104,8 @@ struct Stranger {
     user: User,
     /// When the first review saw it, by the steady clock.
     since: Time,
+    /// Whether a review has seen it for the settling time.
+    is_settled: bool,
     proof: Proof,
     /// The kind of its conflict; `None` until somebody else has had the address.
     conflict: Option<FindingKind>,
@@ -112,8 +121,8 @@ impl Stranger {
 }
 
 /// Compares the known strangers of an address with the cache.
-fn refresh(known: &mut Vec<Stranger>, cache: &Inventory, ip: IpAddr) {
-    let current = strangers_at(cache, ip);
+fn refresh(known: &mut Vec<Stranger>, cache: &Inventory, enabled: &[IpNet], ip: IpAddr) {
+    let current = strangers_at(cache, enabled, ip);
     known.retain(|stranger| current.contains(&stranger.user));
     if is_allocated(cache, ip) {
         for stranger in known {
@@ -134,9 +143,19 @@ fn conflict_kind(finding: &AnyFinding) -> Option<FindingKind> {
 pub(crate) struct Strangers {
     /// The strangers of each address, the oldest first.
     by_address: BTreeMap<IpAddr, Vec<Stranger>>,
+    /// The ranges of the enabled pools.
+    enabled: Vec<IpNet>,
 }
 
 impl Strangers {
+    /// Follows a change of the pools.
+    pub(super) fn set_pools<'a>(&mut self, pools: impl Iterator<Item = &'a Row<PoolKind>>) {
+        self.enabled = pools
+            .filter(|row| !row.value.disabled && !row.value.deleting)
+            .filter_map(|row| row.value.cidr.clone().ok())
+            .collect();
+    }
+
     /// Follows a change of a block, because an allocation may begin and end between two reviews.
     pub(super) fn apply(&mut self, update: &Update, cache: &Inventory) {
         if let Update::Block(RowEvent::Put(row)) = update {
@@ -145,7 +164,7 @@ impl Strangers {
                 .by_address
                 .range_mut(block.network()..=block.broadcast())
             {
-                refresh(known, cache, *ip);
+                refresh(known, cache, &self.enabled, *ip);
             }
         }
     }
@@ -153,24 +172,31 @@ impl Strangers {
     /// Drops the strangers that `cache` no longer shows.
     pub(super) fn review(&mut self, cache: &Inventory) {
         self.by_address.retain(|ip, known| {
-            refresh(known, cache, *ip);
+            refresh(known, cache, &self.enabled, *ip);
             !known.is_empty()
         });
     }
 
-    /// Follows the strangers at an address. Returns when the oldest was first seen, or else `now`.
+    /// Follows the strangers at an address. Returns when the oldest that no read has refuted was
+    /// first seen, or else `now`.
     pub(super) fn follow(&mut self, ip: IpAddr, cache: &Inventory, now: Time) -> Time {
         let mut oldest = now;
-        for user in strangers_at(cache, ip) {
+        for user in strangers_at(cache, &self.enabled, ip) {
             let known = self
                 .by_address
                 .entry(ip)
                 .or_insert_with(|| Vec::with_capacity(1));
-            match known.iter().find(|stranger| stranger.user == user) {
-                Some(stranger) => oldest = oldest.min(stranger.since),
+            match known.iter_mut().find(|stranger| stranger.user == user) {
+                Some(stranger) => {
+                    stranger.is_settled = now - stranger.since >= SETTLE;
+                    if stranger.proof != Proof::Refuted {
+                        oldest = oldest.min(stranger.since);
+                    }
+                }
                 None => known.push(Stranger {
                     user,
                     since: now,
+                    is_settled: false,
                     proof: Proof::Unread,
                     conflict: is_allocated(cache, ip).then_some(FindingKind::UsedByOther),
                 }),
@@ -179,16 +205,25 @@ impl Strangers {
         oldest
     }
 
+    /// Returns whether one of these pods, or a node, has been a stranger for the settling time.
+    pub(crate) fn has_settled(&self, ip: IpAddr, pods: &[Name], cache: &Inventory) -> bool {
+        self.by_address
+            .get(&ip)
+            .into_iter()
+            .flatten()
+            .any(|stranger| stranger.is_settled && stranger.user.is_node_or_among(pods, cache))
+    }
+
     /// Stops following an address whose users need no allocation.
     pub(crate) fn dismiss(&mut self, ip: IpAddr) {
         self.by_address.remove(&ip);
     }
 
-    /// Records that a read has found nothing wrong with the pods of an address. The cache knows all
-    /// about a node, so a read can only have missed it because the allocation changed.
+    /// Records that a read has found nothing wrong with the settled pods of an address. The cache
+    /// knows all about a node, so a read can only have missed it because the allocation changed.
     pub(crate) fn refute(&mut self, ip: IpAddr) {
         for stranger in self.by_address.get_mut(&ip).into_iter().flatten() {
-            if matches!(stranger.user, User::Pod(..)) {
+            if stranger.is_settled && matches!(stranger.user, User::Pod(..)) {
                 stranger.proof = Proof::Refuted;
             }
         }
@@ -199,10 +234,9 @@ impl Strangers {
         let Some(known) = self.by_address.get_mut(&ip) else {
             return;
         };
-        refresh(known, cache, ip);
+        refresh(known, cache, &self.enabled, ip);
         for stranger in known {
-            let name = stranger.user.pod_name(cache);
-            stranger.proof = if name.is_none_or(|name| pods.contains(&name)) {
+            stranger.proof = if stranger.user.is_node_or_among(pods, cache) {
                 Proof::Confirmed
             } else {
                 Proof::Refuted
@@ -247,7 +281,7 @@ impl Strangers {
         let mut missing: BTreeMap<ObjectName, AnyFinding> = self
             .by_address
             .iter()
-            .filter_map(|(ip, known)| lasting_conflict(*ip, known, cache))
+            .filter_map(|(ip, known)| lasting_conflict(*ip, known, cache, &self.enabled))
             .map(|finding| (finding.object.clone(), finding))
             .collect();
         findings.retain(|finding| {
@@ -263,11 +297,16 @@ impl Strangers {
 
 /// Returns the conflict of the confirmed strangers at an address. It names only them, because the
 /// other pods may be gone, and a suggested step restarts the pods that a finding names.
-fn lasting_conflict(ip: IpAddr, known: &[Stranger], cache: &Inventory) -> Option<AnyFinding> {
+fn lasting_conflict(
+    ip: IpAddr,
+    known: &[Stranger],
+    cache: &Inventory,
+    enabled: &[IpNet],
+) -> Option<AnyFinding> {
     let confirmed: Vec<&Stranger> = known
         .iter()
         .filter(|stranger| stranger.proof == Proof::Confirmed && stranger.conflict.is_some())
-        .filter(|stranger| strangers_at(cache, ip).contains(&stranger.user))
+        .filter(|stranger| strangers_at(cache, enabled, ip).contains(&stranger.user))
         .collect();
     let kind = AnyFindingKind::Basic(confirmed.first()?.conflict?);
     let users = confirmed.iter().map(|stranger| stranger.user);

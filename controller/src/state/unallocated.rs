@@ -71,7 +71,7 @@ fn is_suspect(cache: &Inventory, ip: IpAddr) -> bool {
     is_reported && is_in_pool(cache, ip)
 }
 
-pub(super) fn is_in_pool(cache: &Inventory, ip: IpAddr) -> bool {
+fn is_in_pool(cache: &Inventory, ip: IpAddr) -> bool {
     cache
         .tracker
         .pools()

@@ -293,6 +293,7 @@ impl View {
             RowEvent::Gone(name) => drop(self.pools.remove(name)),
             RowEvent::Synced => {}
         }
+        self.strangers.set_pools(self.pools.values());
         // A node keeps its last block only while a pool contains the block.
         if !self.pools().map(|row| &row.value.cidr).eq(&before) {
             self.cache.mark_all();

@@ -57,6 +57,8 @@ struct Run {
     job: u32,
     next: Next,
     loss: Option<Loss>,
+    /// Whether the outdated status of another pod shows the address.
+    has_stale_status: bool,
 }
 
 impl Run {
@@ -68,6 +70,7 @@ impl Run {
             job: 0,
             next: Next::Allocate,
             loss: None,
+            has_stale_status: false,
         };
         run.say("node a\npool p 10.0.0.0/24 size 29\npod ns/web on a ips 10.0.0.0");
         run.write_block("");
@@ -128,8 +131,8 @@ impl Run {
                 }
                 self.check_page();
             }
-            // In memory, a consistency check has no second read that could excuse that lag.
-            if self.next != Next::Delete && self.random.u32(..8) == 0 {
+            // In memory, a consistency check has no second read that could excuse a late status.
+            if self.next != Next::Delete && !self.has_stale_status && self.random.u32(..8) == 0 {
                 self.say("audit");
                 self.check_page();
             }
@@ -138,7 +141,11 @@ impl Run {
     }
 
     fn tick(&mut self) {
-        self.say(&format!("wait {TICK_SECONDS}s\nnotice"));
+        self.say(&format!("wait {TICK_SECONDS}s"));
+        if self.has_stale_status {
+            self.refute_conflicts();
+        }
+        self.say("notice");
         let gauge = self.highest_gauge();
         if let Some(loss) = &mut self.loss {
             loss.seconds += TICK_SECONDS;
@@ -150,6 +157,14 @@ impl Run {
             assert_eq!(gauge, None, "a false alarm\n{}", self.script);
         }
         self.check_page();
+    }
+
+    /// Does what a read of the pods would, because `notice` confirms every conflict.
+    fn refute_conflicts(&mut self) {
+        let now = self.world.now();
+        let operator = &mut self.world.operator;
+        let batch = operator.due_conflicts(now);
+        operator.observe_conflicts(batch, Vec::new(), now, World::default().observer());
     }
 
     fn highest_gauge(&mut self) -> Option<Gauge> {
@@ -212,6 +227,45 @@ fn an_address_is_reported_exactly_while_its_user_does_not_own_it() {
             run.tick();
             run.turn_over(8);
         }
+    }
+}
+
+#[test]
+fn a_stale_status_does_not_shorten_the_wait_of_other_pods() {
+    for seed in 0..SEEDS {
+        let mut run = Run::new(seed);
+        run.has_stale_status = true;
+        run.say(&format!("pod ns/rebooted on a ips {ADDRESS}"));
+        run.say("live pod ns/rebooted on a ips 10.0.0.2");
+        run.turn_over(30);
+    }
+}
+
+#[test]
+fn a_conflict_outlasts_its_owner_only_while_the_pool_is_enabled() {
+    for seed in 0..SEEDS {
+        let mut run = Run::new(seed);
+        run.say(&format!(
+            "pool new 10.1.0.0/24\npod ns/db on a ips {ADDRESS}"
+        ));
+        run.loss = Some(Loss::default());
+        run.turn_over(8);
+        run.advance_job();
+        run.finish_job();
+        run.tick();
+        assert!(
+            run.highest_gauge() > Some(Gauge::Unallocated),
+            "{}",
+            run.script
+        );
+
+        // The alert about unallocated addresses ignores a disabled pool.
+        run.say("pool p 10.0.0.0/24 disabled\nnotice\nwait 5s");
+        assert!(
+            run.highest_gauge() <= Some(Gauge::Unallocated),
+            "{}",
+            run.script
+        );
     }
 }
 
