@@ -103,7 +103,7 @@ impl<'a> Rooms<'a> {
         let namespace = NamespaceRequest::default();
         let mut tight = Vec::new();
         let mut node_types = BTreeSet::new();
-        let mut coverage = PoolCoverage::new(view.pools().map(|row| &row.value));
+        let mut coverage = PoolCoverage::new(cache, view.pools().map(|row| &row.value));
         for id in cache.live_nodes() {
             let windows = cache.node_facts(id).is_some_and(|facts| facts.host.windows);
             for (family, room) in demand.rooms(&mut survey, id, &namespace) {

@@ -12,6 +12,8 @@ use ipam::{Pool, Use};
 use ipam_accounting::facts::{NodeId, PodFacts};
 use ipam_accounting::{Inventory, Time};
 
+use crate::state::strangers::is_allocated;
+
 /// Which of the nodes that Calico's IPAM serves have a pool.
 #[derive(Debug, Default)]
 pub(super) struct PoolCoverage {
@@ -21,9 +23,13 @@ pub(super) struct PoolCoverage {
 }
 
 impl PoolCoverage {
-    /// Starts with the families whose pools are all meant to be requested by name. Until a pod has an
-    /// address from such a pool, the rooms of the nodes do not include it.
-    pub(super) fn new<'a>(pools: impl Iterator<Item = &'a Pool>) -> Self {
+    /// In a cluster in which no pod has an allocated address yet, starts with the families whose
+    /// pools are all meant to be requested by name. Until a pod has an address from such a pool, the
+    /// rooms of the nodes do not include it.
+    pub(super) fn new<'a>(cache: &Inventory, pools: impl Iterator<Item = &'a Pool>) -> Self {
+        if cache.reported().any(|(ip, _)| is_allocated(cache, ip)) {
+            return Self::default();
+        }
         let mut by_name = BTreeSet::new();
         let mut others = BTreeSet::new();
         for pool in pools.filter(|pool| pool.allows(Use::Workload)) {
@@ -152,6 +158,25 @@ mod tests {
         assert_eq!(raised(&cluster), [""; 0]);
         let tigera = of_type(cluster, "k8s,operator,kdd");
         assert_eq!(raised(&tigera), ["{ip_version=\"6\"} 1"]);
+    }
+
+    #[test]
+    fn an_unused_pool_for_selected_pods_excuses_only_a_new_cluster() {
+        for spec in [
+            json!({"assignmentMode": "Manual"}),
+            json!({"nodeSelector": "!all()"}),
+        ] {
+            let with_ipv6 = |cluster: Cluster| {
+                let cluster = cluster.pool("selected", "fd00::/120").spec(spec.clone());
+                of_type(cluster.waiting("web", "a"), "k8s,operator,kdd")
+            };
+            assert_eq!(
+                raised(&with_ipv6(running(json!({})))),
+                ["{ip_version=\"6\"} 1"]
+            );
+            let new = Cluster::new("v3.32.1").node("a").pool("p", "10.0.0.0/24");
+            assert_eq!(raised(&with_ipv6(new)), [""; 0]);
+        }
     }
 
     #[test]
