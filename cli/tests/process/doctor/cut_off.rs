@@ -31,7 +31,7 @@ fn beside_another_pool() -> Cluster {
 /// Diagnoses a cluster, and asserts whether it warns of lost traffic.
 #[track_caller]
 fn doctor(cluster: &Cluster, warns: bool) -> Diagnosed {
-    let found = Diagnosed::of(cluster, &["--complete", "IPPool"]);
+    let found = Diagnosed::of(cluster, &[]);
     assert_eq!(
         found.item.to_string().contains("unreachable"),
         warns,
@@ -87,7 +87,12 @@ fn a_deleted_pool_is_not_restored_over_a_pool_a_node_or_a_service() {
 #[test]
 fn the_only_pool_keeps_its_steps() {
     let wording = wording!();
-    doctor(&running(), true)
+    // A dump without any pool does not show that one was deleted.
+    doctor(&running(), false);
+    let deleted = running()
+        .pool("balancers", "fd00::/120")
+        .spec(json!({"allowedUses": ["LoadBalancer"]}));
+    doctor(&deleted, true)
         .needs(&["no-pool"])
         .suggests(&["--add-pool"])
         .worded(&wording);

@@ -3,11 +3,13 @@
 use ipam_tests::lab::cluster::Cluster;
 use serde_json::{Value, json};
 
-use crate::drain::{DRAIN, commands};
+use crate::drain::commands;
 use crate::support::cluster::printed;
 use crate::support::diagnosed::Diagnosed;
 use crate::support::simulated::{Simulated, created, listed, patched};
 use crate::support::wording::wording;
+
+const DRAIN: &str = "drain old --skip-templates --complete Pod";
 
 fn with_pool(spec: Value) -> Cluster {
     Cluster::new("v3.32.1")
