@@ -9,6 +9,20 @@ permissions:
   contents: read
 
 jobs:
+  # A newcomer's first commands. The other workflows run these tests with an optimised build.
+  readme:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    env:
+      RUSTUP_TOOLCHAIN: "1.95"
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --no-self-update
+      - run: cargo run --bin ipam-operator -- run --load examples/leaky-cluster.yaml --fast-forward
+      - run: tests/run quick
+
   parts:
     runs-on: ubuntu-24.04
     outputs:

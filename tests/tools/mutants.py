@@ -300,11 +300,13 @@ def reach(tree, workers, judges, changed: set[str]):
     """Builds the tests, and runs each once. Returns those that pass, are quick enough, and reach a mutant."""
     command = ["cargo", "test", "--no-run", "--message-format=json", *TESTS.split()]
     built = subprocess.run(command, cwd=tree, stdout=subprocess.PIPE, text=True, check=True).stdout
+    reasons = subprocess.check_output([pathlib.Path(__file__).with_name("ignored-tests")], text=True)
+    optimised = set(re.findall(r"^(\w+) needs optimisation$", reasons, re.M))
     tests = []
     for message in messages(built):
         if message.get("executable") and message["profile"]["test"]:
             binary, folder = message["executable"], pathlib.Path(message["manifest_path"]).parent
-            ignored = names_of(binary, folder, "--ignored")
+            ignored = [name for name in names_of(binary, folder, "--ignored") if name.split("::")[-1] not in optimised]
             for name in names_of(binary, folder):
                 if name not in ignored and message["target"]["name"] not in SLOW_BINARIES:
                     tests.append(Test(binary, folder, name))

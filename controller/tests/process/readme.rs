@@ -68,6 +68,7 @@ impl Shell {
             .current_dir(repo("."))
             .env("PATH", format!("{}:{path}", self.0.path().display()))
             .env("KUBECONFIG", "/no/such/file")
+            .env_remove("TEST_BUILD")
             .env_remove("BLESS");
         command
     }
@@ -124,4 +125,11 @@ fn a_workflow_runs_the_commands_of_both_programs_on_macos() {
     for line in [command(0), command(2)] {
         assert!(job.contains(&line), "the job lacks {line}");
     }
+}
+
+#[test]
+fn the_nightly_workflow_runs_the_first_two_commands() {
+    let workflow = std::fs::read_to_string(repo(".github/workflows/nightly.yml")).expect("found");
+    let steps = format!("- run: {}\n      - run: {}\n", command(0), command(1));
+    assert!(workflow.contains(&steps), "the workflow lacks {steps}");
 }

@@ -46,6 +46,26 @@ fn ci_runs_the_test_command_and_then_the_rest_and_fails_with_either() {
 }
 
 #[test]
+fn the_quick_tests_are_optimised_only_together_with_the_rest() {
+    let checkout = Checkout::with(&["tests/tools/test-build.sh"]);
+    checkout.script("tests/tools/install", "pwd");
+    checkout.script("cargo", "echo \"cargo $*\"; exit 1");
+    for (line, is_optimised) in [
+        ("tests/run quick", false),
+        ("tests/run", true),
+        (".ci/run", true),
+    ] {
+        let (_, text) = checkout.run(line);
+        let build = text.lines().find(|line| line.starts_with("cargo test "));
+        assert_eq!(
+            build.map(|line| line.contains("optimised.toml")),
+            Some(is_optimised),
+            "{line}: {text}"
+        );
+    }
+}
+
+#[test]
 fn lints_fail_the_run_only_with_the_rust_of_the_project_and_never_stop_the_tests() {
     let checkout = Checkout::with(&["tests/tools/test-build.sh"]);
     for tool in [

@@ -91,7 +91,8 @@ fn check_test(
 ) -> Result<String, Box<dyn Error>> {
     let output = Command::new("cargo")
         .args(["test", "--quiet", "--locked", "--package", "ipamctl"])
-        .args(["--test", "process", test])
+        .args(["--config", "tests/tools/optimised.toml"])
+        .args(["--test", "process", test, "--", "--include-ignored"])
         .env(VARIABLE, &fault.name)
         .stderr(Stdio::inherit())
         .output()?;
