@@ -10,7 +10,7 @@
 // The `api.rs` of a release repeats nearly all checks of its predecessor. So only the newest is
 // compiled, with those earlier checks that it lacks.
 #[rustfmt::skip]
-#[path = "releases/08f7333/api.rs"]
+#[path = "releases/aa6a425/api.rs"]
 mod api;
 #[rustfmt::skip]
 mod earlier_api;
@@ -37,3 +37,4 @@ release!(release_8cd50bc, "releases/8cd50bc");
 release!(release_7c01091, "releases/7c01091");
 release!(release_72cbb22, "releases/72cbb22");
 release!(release_08f7333, "releases/08f7333");
+release!(release_aa6a425, "releases/aa6a425");
