@@ -25,6 +25,9 @@ const CONFIGURATION: &str = "': StdinData: ";
 /// What Calico's plugin says while the API group that it reads is locked.
 pub(crate) const LOCKED: &str = "Calico is currently not ready to process requests";
 
+/// What Calico's plugin says if its first request fails, such as with an expired token.
+const NO_DATASTORE: &str = "error getting ClusterInformation";
+
 /// Parts of the errors with which Calico's plugin reports that its IPAM gave no address.
 const CALICO_IPAM_ERRORS: [&str; 14] = [
     // Calico's libcalico-go/lib/ipam
@@ -68,7 +71,11 @@ pub(crate) fn refers_to_plugin(error: &str) -> bool {
 /// Returns whether a sandbox has timed out without a cause, as it does if a plugin hangs.
 pub(crate) fn is_bare_timeout(error: &str) -> bool {
     let (call, cause) = error.split_once("desc = ").unwrap_or_default();
-    cause.starts_with("context deadline exceeded") && !call.contains("KillContainerError")
+    // gRPC reports a reset if the runtime notices the deadline before the kubelet does.
+    let is_reset =
+        call.contains("DeadlineExceeded") && cause.starts_with("stream terminated by RST_STREAM");
+    let is_timeout = is_reset || cause.starts_with("context deadline exceeded");
+    is_timeout && !call.contains("KillContainerError")
 }
 
 /// Returns whether Calico's plugin misses the file that calico-node writes when it starts.
@@ -84,7 +91,9 @@ pub(crate) fn is_ipam_error(error: &str) -> bool {
 
 /// Returns whether an attempt with this error is known to end before Calico's IPAM gives an address.
 pub(crate) fn precedes_allocation(error: &str) -> bool {
-    lacks_calico_node(error) || CALICO_IPAM_ERRORS.iter().any(|part| error.contains(part))
+    lacks_calico_node(error)
+        || error.contains(NO_DATASTORE)
+        || CALICO_IPAM_ERRORS.iter().any(|part| error.contains(part))
 }
 
 /// Returns the network for which Multus reports an error, unless that is Calico's default one.

@@ -17,11 +17,11 @@ use super::Pod;
 use super::cause::{Cause, NoAddress, PerPod, Uncertainty};
 use super::fixed::FixedAddresses;
 use crate::machines::persistent_addresses;
-use crate::message::lacks_calico_node;
+use crate::message::{is_ipam_error, lacks_calico_node};
 use crate::naming::Naming;
 use crate::need::{Need, usual_families};
 use crate::placement::{FAMILIES, Host, Placement};
-use crate::{Facts, Forecast, Requests};
+use crate::{Facts, Forecast, Lock, Requests};
 
 /// Maximum number of pods that get an address. Further ones are only asked whether they would.
 const ASSIGNED: usize = 5000;
@@ -130,7 +130,7 @@ impl<'a> Attempts<'a> {
                 refusal: PerPod(self.refusal_now(pod)),
             });
         }
-        if pod.failure().is_some_and(lacks_calico_node)
+        if self.waits_for_calico_node(pod)
             && !self.requests.dump.missing.pools
             && self.facts.is_before_first_pool()
         {
@@ -161,6 +161,20 @@ impl<'a> Attempts<'a> {
             }
         }
         self.assign(pod, self.needs(pod))
+    }
+
+    /// Returns whether calico-node has not started for a pod. The Event that says so expires, but
+    /// the ClusterInformation, which calico-node creates, stays missing.
+    fn waits_for_calico_node(&self, pod: &Pod<'_>) -> bool {
+        match pod.failure() {
+            Some(error) if lacks_calico_node(error) => true,
+            Some(error) if is_ipam_error(error) => false,
+            Some(_) | None => {
+                *self.facts.lock == Lock::Unknown
+                    && !self.requests.dump.counts.contains_key("ClusterInformation")
+                    && self.facts.scope.of_node(pod.node).is_none()
+            }
+        }
     }
 
     /// Returns the cause for a pod to which an address is still allocated: its fixed one, or one that

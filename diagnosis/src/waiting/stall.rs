@@ -32,20 +32,30 @@ pub(crate) fn stalls<'a>(facts: &Facts<'a>, pod: &Pod<'_>) -> Vec<&'a Series> {
     let history = events.and_then(|events| events.get(pod.namespace, pod.name));
     let all = history.map_or(&[][..], |history| &history.series);
     let mut recent: Vec<_> = all.iter().filter(|s| is_recent(facts, s.last)).collect();
-    let is_of_network = |error: &str| refers_to_plugin(error) || is_bare_timeout(error);
-    let has_other_cause = recent.iter().any(|series| {
-        let error = &series.message;
-        let is_expected = pod.is_node_joining && lacks_calico_node(error);
-        series.kind == SandboxEvent::SandboxFailed && (is_expected || !is_of_network(error))
-    });
+    let mut failures = recent.clone();
+    failures.retain(|series| series.kind == SandboxEvent::SandboxFailed);
     recent.retain(|series| match series.kind {
         SandboxEvent::SandboxFailed => is_bare_timeout(&series.message),
         SandboxEvent::KillFailed => is_of_network(&series.message),
         // Only Calico's IPAM shows whether each new sandbox gets an address.
-        SandboxEvent::SandboxChanged => !has_other_cause && facts.scope.of_node(pod.node).is_none(),
+        SandboxEvent::SandboxChanged => {
+            facts.scope.of_node(pod.node).is_none()
+                && !failures.iter().any(|failure| excuses(pod, failure, series))
+        }
     });
     recent.retain(|series| repeats_without_progress(facts, pod, series));
     recent
+}
+
+fn is_of_network(error: &str) -> bool {
+    refers_to_plugin(error) || is_bare_timeout(error)
+}
+
+/// Returns whether a failure explains the retries of a pod without a fault of the network.
+fn excuses(pod: &Pod<'_>, failure: &Series, retries: &Series) -> bool {
+    let is_expected = pod.is_node_joining && lacks_calico_node(&failure.message);
+    let is_concurrent = failure.last >= retries.first;
+    is_expected || (is_concurrent && !is_of_network(&failure.message))
 }
 
 fn repeats_without_progress(facts: &Facts<'_>, pod: &Pod<'_>, series: &Series) -> bool {

@@ -343,6 +343,33 @@ fn a_dump_that_records_empty_kinds_is_examined() {
     assert_eq!(examine(json!({})).2, Some(1));
 }
 
+#[test]
+fn a_first_pool_is_suggested_only_once_calico_node_has_run() {
+    let counts = "BlockAffinity=0,IPAMBlock=0,IPAMHandle=0,IPPool=0,Namespace=1,Node=1,Pod=1";
+    let annotations = json!({"ipam-operator/objects": counts});
+    let started = Cluster::new("v3.31.0")
+        .configured("calico-ipam")
+        .node("a")
+        .waiting("w", "a");
+    let mut crashing = started.clone();
+    crashing
+        .0
+        .retain(|object| object["kind"] != "ClusterInformation");
+    for (cluster, has_run) in [
+        (started, true),
+        (crashing.clone(), false),
+        (
+            crashing.failing("w", "failed to reserve sandbox name"),
+            false,
+        ),
+    ] {
+        let (diagnosis, notes, status) = examine(&cluster.0, &annotations);
+        assert_eq!(status, Some(2), "{notes}");
+        assert_eq!(diagnosis.contains("--add-pool"), has_run, "{diagnosis}");
+        assert_eq!(diagnosis.contains("kubectl logs"), !has_run, "{diagnosis}");
+    }
+}
+
 async fn lab(cluster: &Cluster) -> Lab {
     let plane = ControlPlane::start(ApiGroup::V1).await;
     plane.fill(name(&dump(&cluster.complete().0))).await;

@@ -6,7 +6,9 @@ use serde_json::{Value, json};
 use crate::support::cluster::Examined as _;
 use crate::support::diagnosed::Diagnosed;
 use crate::support::fixtures::{SandboxEvents as _, roomy, waiting_for_host_local, young};
-use crate::support::sandbox_errors::{ADDRESS_TAKEN, BLOCK_LIMIT, POOL_FULL, SANDBOX, of_calico};
+use crate::support::sandbox_errors::{
+    ADDRESS_TAKEN, BLOCK_LIMIT, NO_DATASTORE, POOL_FULL, SANDBOX, of_calico,
+};
 use crate::support::wording::wording;
 
 const NO_POOL: &str = "cannot find a qualified ippool";
@@ -133,7 +135,7 @@ fn a_failure_after_calico_is_over_only_once_an_allocation_has_outlived_an_attemp
             .mentions(&["context deadline exceeded"]);
         retrying("20:30:20", pod.clone(), &timeout).needs(&[]);
         // The allocation disproves these errors.
-        for error in [POOL_FULL, ADDRESS_TAKEN, NO_NODENAME] {
+        for error in [POOL_FULL, ADDRESS_TAKEN, NO_NODENAME, NO_DATASTORE] {
             retrying("20:35:10", pod.clone(), &of_calico(error)).needs(&[]);
         }
     }
@@ -210,4 +212,10 @@ fn the_families_of_the_cni_configuration_need_pools() {
     found.needs(&["no-pool"]).mentions(&["assign_ipv6"]);
     found.suggests(&["--add-pool ipv6-1="]);
     doctor(&waiting.pool("six", "fd00::/120")).needs(&[]);
+}
+
+#[test]
+fn an_unreachable_datastore_is_not_a_stage_after_ipam() {
+    let cluster = holding().with(annotated("podIP", "10.0.0.8/32"));
+    doctor(&cluster.failing("w", &of_calico(NO_DATASTORE))).needs(&["sandbox-fails"]);
 }

@@ -15,6 +15,8 @@ use crate::support::sandbox_errors::{POOL_FULL, of_calico};
 
 const FAILED: &str = "FailedCreatePodSandBox";
 const TIMEOUT: &str = "rpc error: code = DeadlineExceeded desc = context deadline exceeded";
+const RESET: &str = "rpc error: code = DeadlineExceeded desc = stream terminated by RST_STREAM \
+                     with error code: CANCEL";
 const NO_RUNTIME: &str = "failed to get sandbox runtime: no runtime for gpu is configured";
 
 fn at(time: &str) -> String {
@@ -148,6 +150,25 @@ fn a_timeout_is_a_problem_only_if_it_repeats_without_a_new_address() {
     doctor(once.clone()).needs(&[]);
     doctor(repeating(once, "SandboxChanged", "")).needs(&["sandbox-fails"]);
     doctor(repeating(with_address("20:35:10"), FAILED, TIMEOUT)).needs(&[]);
+}
+
+#[test]
+fn a_stream_reset_at_the_deadline_is_a_timeout() {
+    doctor(repeating(waiting(), FAILED, RESET)).needs(&["sandbox-fails"]);
+    doctor(waiting().failing("w", RESET)).needs(&[]);
+    let before_deadline = RESET.replace("DeadlineExceeded", "Internal");
+    doctor(repeating(waiting(), FAILED, &before_deadline)).needs(&[]);
+}
+
+#[test]
+fn an_unrelated_error_does_not_excuse_retries_that_began_after_it() {
+    let failed_until = |last| {
+        let changing = event(waiting(), "SandboxChanged", 5, "20:26:00", "20:34:00");
+        let cluster = event(changing, FAILED, 4, "20:25:00", last);
+        doctor(cluster.with(json!({"message": "failed to reserve sandbox name"})))
+    };
+    failed_until("20:25:59").needs(&["sandbox-fails"]);
+    failed_until("20:26:00").needs(&[]);
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use ipam_tests::lab::cluster::{Cluster, annotated};
 use serde_json::{Value, json};
 
-use super::{FAILED, NO_RUNTIME, TIMEOUT, at, doctor, rebooted, repeating};
+use super::{FAILED, NO_RUNTIME, RESET, TIMEOUT, at, doctor, rebooted, repeating};
 use crate::support::cluster::text;
 use crate::support::diagnosed::Diagnosed;
 use crate::support::fixtures::{SandboxEvents as _, full};
@@ -98,9 +98,11 @@ fn a_removal_that_times_out_is_a_problem_unless_a_container_hangs() {
         let terminating = dead("18:00:05").with(deleted("20:05:00"));
         doctor(repeating(terminating, "FailedKillPod", error))
     };
-    let of_sandbox = format!("KillPodSandboxError: {TIMEOUT:?}");
-    killing(&of_sandbox).needs(&["sandbox-not-removed"]);
-    killing(&format!("[KillContainerError: {TIMEOUT:?}, {of_sandbox}]")).reports(&[]);
+    for timeout in [TIMEOUT, RESET] {
+        let of_sandbox = format!("KillPodSandboxError: {timeout:?}");
+        killing(&of_sandbox).needs(&["sandbox-not-removed"]);
+        killing(&format!("[KillContainerError: {timeout:?}, {of_sandbox}]")).reports(&[]);
+    }
 }
 
 #[test]
