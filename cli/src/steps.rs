@@ -10,6 +10,8 @@ use crate::output::Screen;
 
 /// Maximum number of characters of a piece of evidence. Events begin with a long preamble.
 const EVIDENCE: usize = 220;
+/// Number of words that say what a piece of evidence is about, as in `Event of shop/web-1:`.
+const LABEL_WORDS: usize = 3;
 /// Indentation of commands.
 const COMMANDS_AT: usize = 6;
 
@@ -169,8 +171,12 @@ fn shortened(text: &str) -> String {
         return text.into();
     }
     let words: Vec<_> = text.split(' ').collect();
-    let (start, later) = words.split_at(fitting(words.iter(), EVIDENCE / 4));
+    let label = fitting(words.iter().take(LABEL_WORDS), EVIDENCE / 2);
+    let (start, later) = words.split_at(fitting(words.iter(), EVIDENCE / 4).max(label));
     let end = &later[later.len() - fitting(later.iter().rev(), EVIDENCE * 3 / 4)..];
+    if end.len() == later.len() {
+        return text.into();
+    }
     [start, &["…"], end].concat().join(" ")
 }
 

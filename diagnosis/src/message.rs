@@ -101,3 +101,12 @@ pub(crate) fn other_network(error: &str) -> Option<&str> {
     let (name, _) = error.strip_prefix(BEGINNINGS[0])?.split_once(':')?;
     Some(name.trim_matches(['"', '\\'])).filter(|name| *name != "k8s-pod-network")
 }
+
+/// Quotes the error of one pod as evidence for its group, whose other pods may have other errors.
+pub(crate) fn as_evidence(error: &str, namespace: &str, pod: &str, group_size: usize) -> String {
+    if group_size > 1 {
+        format!("Event of {namespace}/{pod}: {error}")
+    } else {
+        format!("Event: {error}")
+    }
+}

@@ -9,7 +9,7 @@ use ipam_objects::facts::Teardown;
 use ipam_objects::pod_events::SandboxEvent;
 use ipam_objects::requests::teardowns;
 
-use crate::message::of_plugin;
+use crate::message::{as_evidence, of_plugin};
 use crate::pending::{Pod, find_pod};
 use crate::waiting::stall::{MIN_DURATION, stalls};
 use crate::{Affected, Area, Command, Facts, Problem, ProblemKind, Severity, Step, runbooks};
@@ -75,7 +75,12 @@ pub(crate) fn problem(facts: &Facts<'_>) -> Option<Problem> {
     let error = of_plugin(&event.message).replace(['\\', '"'], "");
     Some(Problem {
         affected: Affected::of(failing.iter().map(|(_, pod)| facts.cache.pod_text(pod.id))),
-        evidence: vec![format!("Event: {error}")],
+        evidence: vec![as_evidence(
+            &error,
+            first.namespace,
+            first.name,
+            failing.len(),
+        )],
         steps: vec![
             Step::run("check the pod's Events", describe),
             Step::see(read_log, runbooks::TEARDOWN),

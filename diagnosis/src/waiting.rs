@@ -82,9 +82,17 @@ impl WaitingPod {
         }
     }
 
-    /// Returns the error of the network plugin in [`Self::event`].
-    pub fn failure(&self) -> Option<&str> {
-        self.event.as_deref().map(message::of_plugin)
+    /// Quotes the error of the first of these pods that has an Event.
+    pub fn sample_event(pods: &[&Self]) -> Option<String> {
+        pods.iter().find_map(|pod| {
+            let error = message::of_plugin(pod.event.as_deref()?);
+            Some(message::as_evidence(
+                error,
+                &pod.namespace,
+                &pod.name,
+                pods.len(),
+            ))
+        })
     }
 }
 
@@ -370,8 +378,8 @@ impl Group {
         }
         if *key == GroupKey::Lock {
             problem.also.push(Area::Pods);
-        } else if let Some(event) = pods.iter().find_map(|pod| pod.failure()) {
-            problem.evidence.insert(0, format!("Event: {event}"));
+        } else if let Some(event) = WaitingPod::sample_event(pods) {
+            problem.evidence.insert(0, event);
         }
     }
 }

@@ -66,9 +66,8 @@ impl Listing<'_> {
             }
             (0, ..) => format!("No pod has been waiting for {STARTING_SECONDS} seconds or longer."),
             (pods, ..) => format!(
-                "{} for an IP address ({}).",
-                quantity(pods, "pod is waiting", "pods are waiting"),
-                quantity(by_group.len(), "cause", "causes")
+                "{} for an IP address.",
+                quantity(pods, "pod is waiting", "pods are waiting")
             ),
         };
         parts.push(screen.fold(&(total + &self.about_young_pods()), 0));
@@ -122,8 +121,8 @@ impl Listing<'_> {
             &group.summary
         };
         out += &screen.fold(&format!("Reason: {reason}"), 2);
-        if let Some(event) = pods.iter().find_map(|pod| pod.failure()) {
-            out += &screen.fold(&format!("Event: {event}"), 2);
+        if let Some(event) = WaitingPod::sample_event(pods) {
+            out += &screen.fold(&event, 2);
         }
         for note in &group.notes {
             out += &screen.fold(&format!("Note: {note}"), 2);

@@ -131,11 +131,9 @@ impl Cause {
                 "the last attempt failed with an IPAM error, but IPAM has free addresses now",
             )
             .with_unseen_configuration(),
-            Self::UnknownError => Wording::alike(
-                "the pod sandbox fails with an unrecognized error. IPAM has free addresses, but \
-                 may still be the cause",
-            )
-            .with_unseen_configuration(),
+            Self::UnknownError => {
+                Wording::alike("the network plugin fails, although IPAM has free addresses")
+            }
             Self::UnrelatedError => Wording::alike(
                 "IPAM has free addresses, and the sandbox error does not refer to the network",
             ),

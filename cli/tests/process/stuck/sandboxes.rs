@@ -3,7 +3,7 @@
 use ipam_tests::lab::cluster::{Cluster, annotated};
 use serde_json::{Value, json};
 
-use crate::support::cluster::Examined as _;
+use crate::support::cluster::{Examined as _, on_dump};
 use crate::support::diagnosed::Diagnosed;
 use crate::support::fixtures::{SandboxEvents as _, roomy, waiting_for_host_local, young};
 use crate::support::sandbox_errors::{
@@ -218,4 +218,21 @@ fn the_families_of_the_cni_configuration_need_pools() {
 fn an_unreachable_datastore_is_not_a_stage_after_ipam() {
     let cluster = holding().with(annotated("podIP", "10.0.0.8/32"));
     doctor(&cluster.failing("w", &of_calico(NO_DATASTORE))).needs(&["sandbox-fails"]);
+}
+
+#[test]
+fn the_error_of_one_pod_among_several_is_attributed_to_that_pod() {
+    let wording = wording!();
+    let first = "a-controller-with-a-long-name-7d9c5b8f6d-x2x7k";
+    let [error, _] = of_multus(NO_DATASTORE);
+    let cluster = roomy()
+        .waiting(first, "a")
+        .failing(first, &error)
+        .waiting("w", "a")
+        .failing("w", &of_calico("Unauthorized"));
+    doctor(&cluster).needs(&["sandbox-fails"]).affects_count(2);
+    for command in ["doctor", "stuck"] {
+        let (output, _) = on_dump(&cluster.complete(), &[command]);
+        wording.add(&output);
+    }
 }

@@ -8,7 +8,7 @@ use ipam_accounting::plural::quantity;
 
 use super::Side;
 use super::measure::Draft;
-use crate::naming::Unusable;
+use crate::naming::{Defect, Unusable};
 use crate::need::Need;
 use crate::placement::Host;
 use crate::room::Lack;
@@ -106,16 +106,24 @@ impl Replacement {
     }
 
     /// Returns what a person must make sure of before the lists are changed.
-    fn condition(&self) -> String {
+    fn condition(&self, defect: Defect) -> String {
         let pool = self.name();
         match self {
             Self::Similar(_) => format!("{pool} is the intended pool"),
-            Self::Existing { others, .. } if others.is_empty() => {
-                format!("the pods should use pool {pool}")
-            }
             Self::Existing { others, .. } => {
-                let others = Affected::of(others).phrase(4);
-                format!("the pods should use pool {pool}. If not, specify another pool ({others})")
+                let mut alternatives = Vec::new();
+                if !others.is_empty() {
+                    let others = Affected::of(others).phrase(4);
+                    alternatives.push(format!("specify another pool ({others})"));
+                }
+                if matches!(defect, Defect::UnknownName | Defect::UnknownCidr) {
+                    alternatives.push("create the missing pool".into());
+                }
+                let condition = format!("the pods should use pool {pool}");
+                if alternatives.is_empty() {
+                    return condition;
+                }
+                format!("{condition}. If not, {}", alternatives.join(" or "))
             }
             Self::New(_) => format!("pool {pool} exists"),
         }
@@ -146,7 +154,7 @@ fn name_another_pool(
     let namings = &side.shortage.namings;
     let mut naming = namings.steps(facts, side.key.family, replace);
     if let Some(step) = naming.first_mut() {
-        step.conditions.push(replacement.condition());
+        step.conditions.push(replacement.condition(unusable.why));
     }
     [steps, naming].concat()
 }

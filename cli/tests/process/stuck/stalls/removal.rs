@@ -119,3 +119,15 @@ fn overdue_terminating_pods_come_before_another_pool() {
     let recent = diagnose("20:32:21");
     assert!(text(&recent.problems()[0]["steps"][0]["command"]).contains("--add-pool"));
 }
+
+#[test]
+fn the_error_of_one_removal_among_several_is_attributed_to_its_pod() {
+    let terminating = dead("18:00:05").with(deleted("20:05:00"));
+    let cluster = repeating(terminating, "FailedKillPod", UNAUTHORIZED);
+    let cluster = cluster.waiting("x", "a").with(deleted("20:05:00"));
+    let cluster = repeating(cluster, "FailedKillPod", TIMEOUT);
+    doctor(cluster.with(json!({"involvedObject": {"name": "x"}})))
+        .needs(&["sandbox-not-removed"])
+        .affects(&["ns/w", "ns/x"])
+        .worded(&wording!());
+}
