@@ -12,7 +12,7 @@ use ipam_diagnosis::{
 use ipam_inspect::adoption::Reviewed;
 use ipam_inspect::pod_events::PodEvents;
 use ipam_objects::ApiGroup;
-use ipam_objects::requests::{add_networks, teardowns};
+use ipam_objects::requests::add_networks;
 use ipam_objects::wire::ClusterDetails;
 
 use crate::args::{ClusterArgs, InputArgs};
@@ -135,8 +135,7 @@ impl Loaded {
 
     /// Does the same, but also lists the Events of a cluster if a sandbox has to be removed.
     pub(crate) fn pod_events_with_teardowns(&self) -> Result<Option<PodEvents>, StoreError> {
-        let has_teardown = teardowns(&self.dump.requests).next().is_some();
-        self.read_events(has_teardown || self.has_waiting_pods())
+        self.read_events(PodEvents::are_needed(&self.dump.requests))
     }
 
     fn read_events(&self, are_needed: bool) -> Result<Option<PodEvents>, StoreError> {

@@ -7,7 +7,7 @@ use clap::Args;
 use ipam::{Clock as _, SystemClock};
 use ipam_accounting::plural::quantity;
 use ipam_dump::files::write_file;
-use ipam_inspect::collect::CollectedCluster;
+use ipam_inspect::collect::{CollectedEvents, collected_events, read_for_dump};
 use ipam_objects::label_filter::LabelFilter;
 use ipam_objects::pseudonyms::Pseudonyms;
 use serde_json::Value;
@@ -25,7 +25,9 @@ The dump contains Calico's IPAM objects. For pods, nodes, namespaces and virtual
 contains only the fields that ipamctl reads: names, node, owners, addresses, phase, whether \
 containers are running, and a few annotations. For Services and CNI configurations, it contains \
 addresses and pool names. If a pool is disabled, the dump also contains the workload annotations \
-that request pools or addresses. It contains no Secrets, environment variables or commands.")]
+that request pools or addresses. For pods that are waiting or stopping, it contains the Events \
+FailedCreatePodSandBox, SandboxChanged and FailedKillPod with their error messages. It contains no \
+Secrets, environment variables or commands.")]
 pub struct CollectArgs {
     /// File to write. `-` writes to standard output.
     #[arg(value_name = "FILE")]
@@ -34,7 +36,7 @@ pub struct CollectArgs {
     /// Replace the names of nodes, namespaces, pods, workloads, Services and virtual machines with
     /// consistent pseudonyms. Labels are removed unless a pool selector, ipamctl or the operator
     /// uses them. Addresses and pool names are kept. Selectors that match part of a name stop
-    /// matching.
+    /// matching. Events are omitted, because their messages contain names.
     #[arg(long)]
     pub pseudonymize: bool,
 
@@ -79,7 +81,7 @@ fn write(
 ) -> Result<u64, Error> {
     let progress = Progress::new("objects read");
     let count = &mut || progress.add();
-    let read = CollectedCluster::read(&cluster.store, SystemClock.now(), count);
+    let read = read_for_dump(&cluster.store, SystemClock.now(), names, count);
     let read = cluster.wait(read)?;
     drop(progress);
     let effect = ". The dump omits the affected allocations and pods, even if they are in use";
@@ -87,6 +89,7 @@ fn write(
     if let Some(caveat) = read.caveat() {
         note(format_args!("note: {caveat}"));
     }
+    note_missing_events(collected_events(&read));
     let mut out = BufWriter::new(out);
     let mut done = Ok(());
     let mut written = 0;
@@ -115,6 +118,20 @@ fn write(
         note_remaining_labels(labels);
     }
     Ok(written)
+}
+
+/// Says if the dump lacks Events that its diagnosis needs.
+fn note_missing_events(events: &CollectedEvents) {
+    let reason = match events {
+        CollectedEvents::NotNeeded | CollectedEvents::Read(_) => return,
+        CollectedEvents::Skipped => {
+            "--pseudonymize omits Events, because their messages contain names".to_owned()
+        }
+        CollectedEvents::Unreadable(error) => format!("Events cannot be read: {error}"),
+    };
+    note(format_args!(
+        "note: the dump may not show why pods are waiting or stopping. {reason}"
+    ));
 }
 
 /// Lists the labels whose values the user should review before sharing the dump.

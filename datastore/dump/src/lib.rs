@@ -17,6 +17,7 @@
 
 mod batch;
 mod bundle;
+mod collection;
 mod complete;
 pub mod config_file;
 mod error;
@@ -35,6 +36,7 @@ mod save;
 mod source;
 mod workers;
 
+pub use self::collection::Collection;
 pub use self::complete::CompleteKind;
 pub use self::error::DumpError;
 pub use self::load::{Loader, load, load_facts, read_core_objects};

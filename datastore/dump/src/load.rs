@@ -473,6 +473,7 @@ impl Loader<'_> {
             complete: self.complete,
             gaps: self.gaps,
             mark,
+            collection: self.coverage.collection,
         };
         let calico = dump.capabilities();
         restrict_requests(&mut dump.requests, &calico);

@@ -15,6 +15,7 @@ use ipam_objects::group::ApiGroup;
 use ipam_objects::requests::PodRequests;
 use ipam_objects::update::ControllerSettings;
 
+use crate::collection::Collection;
 use crate::mark::Mark;
 use crate::notes::Topic;
 use crate::packed::Packed;
@@ -66,6 +67,7 @@ pub struct Dump {
     pub(crate) gaps: BTreeSet<&'static str>,
     /// Mark for a saved copy.
     pub(crate) mark: Mark,
+    pub(crate) collection: Collection,
 }
 
 impl Dump {

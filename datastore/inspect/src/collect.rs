@@ -1,5 +1,6 @@
 //! Reads the objects of a cluster in the form that dumps have.
 
+mod events;
 mod settle;
 
 use std::collections::BTreeMap;
@@ -8,11 +9,13 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
 
+use chrono::{SubsecRound as _, TimeDelta};
 use flate2::Compression;
 use flate2::bufread::DeflateDecoder;
 use flate2::write::DeflateEncoder;
-use ipam::{Clock as _, StoreError, SystemClock};
+use ipam::{Clock as _, MonotonicClock, StoreError, SystemClock};
 use ipam_accounting::{Inventory, Time};
 use ipam_client::lookup::PodAccess;
 use ipam_client::networks::{networks, tigera_installation};
@@ -20,7 +23,7 @@ use ipam_client::object::fields;
 use ipam_client::response::unreadable;
 use ipam_client::store::KubeStore;
 use ipam_client::templates::{collect_templates, is_drained};
-use ipam_dump::Mark;
+use ipam_dump::{Collection, Mark};
 use ipam_objects::facts::pruned;
 use ipam_objects::group::ApiGroup;
 use ipam_objects::networks::Networks;
@@ -31,6 +34,8 @@ use ipam_objects::workloads::POD_TEMPLATE;
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
+pub use self::events::CollectedEvents;
+use self::events::EventPolicy;
 use self::settle::Settling;
 use crate::hidden_pods::{caveat, mark_hidden_pods};
 use crate::selection::{EVERY_SERVICE, Kinds};
@@ -49,11 +54,15 @@ pub async fn collect(
     pseudonyms: Option<&Pseudonyms>,
     each: &mut (dyn FnMut(Value) + Send),
 ) -> Result<(), StoreError> {
-    collect_list(store, pseudonyms, each).await.map(drop)
+    let read = CollectedCluster::read(store, SystemClock.now(), &mut || {}).await?;
+    read.objects(pseudonyms, each).map(drop)
 }
 
 /// Does the same as [`collect`], and returns the `metadata` for a list of these objects, by which a
-/// reader knows of which kinds the list has all objects.
+/// reader knows of which kinds the list has all objects, and when they were read.
+///
+/// Without `pseudonyms`, the objects also include the sandbox Events of waiting and stopping pods,
+/// if those can be listed. [`collect`] omits Events, because they mislead without that time.
 ///
 /// # Errors
 /// Those of [`collect`].
@@ -62,8 +71,31 @@ pub async fn collect_list(
     pseudonyms: Option<&Pseudonyms>,
     each: &mut (dyn FnMut(Value) + Send),
 ) -> Result<Value, StoreError> {
-    let read = CollectedCluster::read(store, SystemClock.now(), &mut || {}).await?;
+    let read = read_for_dump(store, SystemClock.now(), pseudonyms, &mut || {}).await?;
     read.objects(pseudonyms, each)
+}
+
+/// Does the same as [`CollectedCluster::read`], and also reads Events unless the dump gets
+/// pseudonyms. The names in the text of an Event cannot be replaced reliably.
+///
+/// # Errors
+/// A kind other than Events cannot be read.
+pub async fn read_for_dump(
+    store: &KubeStore,
+    now: Time,
+    pseudonyms: Option<&Pseudonyms>,
+    progress: &mut (dyn FnMut() + Send),
+) -> Result<CollectedCluster, StoreError> {
+    let policy = match pseudonyms {
+        Some(_) => EventPolicy::Skip,
+        None => EventPolicy::ReadIfNeeded,
+    };
+    CollectedCluster::read_with(store, now, policy, progress).await
+}
+
+/// Returns the Events of a cluster. A method would become part of the stable interface.
+pub fn collected_events(cluster: &CollectedCluster) -> &CollectedEvents {
+    &cluster.events
 }
 
 /// The texts of the objects of one kind, compressed: they wait in memory until the second read has
@@ -81,10 +113,14 @@ pub struct CollectedCluster {
     templates: Option<Vec<Value>>,
     networks: Networks,
     access: PodAccess,
+    events: CollectedEvents,
+    /// When the lists ended, by the clock of the API server.
+    time: Option<Time>,
 }
 
 impl CollectedCluster {
     /// Reads a cluster, and confirms its leaks and findings. `progress` is called for each object.
+    /// Events are not read.
     ///
     /// # Errors
     /// A kind cannot be read.
@@ -93,6 +129,16 @@ impl CollectedCluster {
         now: Time,
         progress: &mut (dyn FnMut() + Send),
     ) -> Result<Self, StoreError> {
+        Self::read_with(store, now, EventPolicy::Skip, progress).await
+    }
+
+    async fn read_with(
+        store: &KubeStore,
+        now: Time,
+        policy: EventPolicy,
+        progress: &mut (dyn FnMut() + Send),
+    ) -> Result<Self, StoreError> {
+        let started = MonotonicClock::start();
         let mut cache = Inventory::new();
         let shared = Mutex::new((BTreeMap::<&str, Texts>::new(), progress));
         let needs_templates = AtomicBool::new(false);
@@ -121,6 +167,8 @@ impl CollectedCluster {
             let texts = texts.remove(list.kind);
             kinds.extend(dump.is_complete(list.kind).then_some((list, texts)));
         }
+        let time = server_time(store, now, started.elapsed());
+        let events = CollectedEvents::read(store, &dump.requests, policy).await;
         let has_services = dump.is_complete(services::KIND);
         let access = mark_hidden_pods(store.connection(), &mut cache).await;
         let calico = dump.capabilities();
@@ -151,6 +199,8 @@ impl CollectedCluster {
             templates,
             networks,
             access,
+            events,
+            time,
         })
     }
 
@@ -204,8 +254,28 @@ impl CollectedCluster {
         if !self.access.hidden.is_empty() {
             mark.set_lacks_pods();
         }
-        Ok(mark.metadata())
+        let mut collection = Collection {
+            time: self.time,
+            events: None,
+        };
+        if pseudonyms.is_none()
+            && let CollectedEvents::Read(events) = &self.events
+        {
+            let objects = events.to_objects();
+            collection.events = Some(objects.len());
+            objects.into_iter().for_each(each);
+        }
+        let mut metadata = mark.metadata();
+        collection.annotate(&mut metadata);
+        Ok(metadata)
     }
+}
+
+/// Returns the time of the API server, which has stamped the pods. `start` is a local time.
+fn server_time(store: &KubeStore, start: Time, elapsed: Duration) -> Option<Time> {
+    let skew = store.connection().traffic().skew().unwrap_or_default();
+    let elapsed = TimeDelta::from_std(elapsed).ok()?;
+    Some(start.checked_add_signed(elapsed + skew)?.trunc_subsecs(0))
 }
 
 fn each_object(texts: Texts, each: &mut dyn FnMut(Map<String, Value>)) -> io::Result<()> {
@@ -279,8 +349,13 @@ mod tests {
             .await;
         let mark = "BlockAffinity=0,IPAMBlock=1,IPAMHandle=0,IPPool=0,Namespace=0,Node=0,Pod=1,\
                     Service=0";
-        let metadata = json!({"annotations": {"ipam-operator/objects": mark}});
-        assert_eq!(done, Ok(metadata), "virtual machines are not served");
+        let metadata = done.expect("collected");
+        let annotations = &metadata["annotations"];
+        assert_eq!(
+            annotations["ipam-operator/objects"], mark,
+            "virtual machines are not served"
+        );
+        assert!(annotations["ipam-operator/collected-at"].is_string());
         let block = json!({"apiVersion": "projectcalico.org/v3", "kind": "IPAMBlock",
             "metadata": {"name": "10-0-0-0-30"}, "spec": empty_block()});
         let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "p"},

@@ -7,10 +7,11 @@ use ipam::StoreError;
 use ipam::store::Freshness;
 use ipam_client::reader::ObjectReader;
 use ipam_client::store::KubeStore;
-use ipam_dump::Dump;
-use ipam_objects::pod_events::{SandboxEvent, start_event};
+use ipam_dump::{Collection, Dump};
+use ipam_objects::pod_events::{SandboxEvent, start_event, without_configuration};
 use ipam_objects::requests::{PodRequests, start_events, teardowns};
-use serde_json::Value;
+use ipam_objects::text::to_rfc3339;
+use serde_json::{Value, json};
 
 use crate::sandboxes::{SandboxFailure, failure, time_of};
 
@@ -50,6 +51,11 @@ pub struct Series {
 }
 
 impl PodEvents {
+    /// Returns whether a diagnosis depends on Events, because a pod is waiting or stopping.
+    pub fn are_needed(requests: &PodRequests) -> bool {
+        requests.waiting().next().is_some() || teardowns(requests).next().is_some()
+    }
+
     /// Lists the Events of the waiting pods of a cluster.
     ///
     /// # Errors
@@ -65,10 +71,15 @@ impl PodEvents {
         Ok(events)
     }
 
-    /// Returns the Events of the waiting pods of a dump, or `None` if the dump has no Events at all.
+    /// Returns the Events of the waiting pods of a dump, or `None` if Events were not saved or
+    /// some have been removed since. A pod without Events would otherwise count as healthy.
     pub fn in_files(dump: &Dump) -> Option<Self> {
         let stored = start_events(&dump.requests);
-        if stored.is_empty() && !dump.counts.contains_key("Event") {
+        let are_known = match Collection::from_dump(dump).events {
+            Some(saved) => stored.len() >= saved,
+            None => !stored.is_empty() || dump.counts.contains_key("Event"),
+        };
+        if !are_known {
             return None;
         }
         let waiting = waiting_pods(&dump.requests);
@@ -82,6 +93,27 @@ impl PodEvents {
     /// Returns the Events of a pod, if it has any.
     pub fn get(&self, namespace: &str, pod: &str) -> Option<&StartHistory> {
         self.0.get(&(namespace.to_owned(), pod.to_owned()))
+    }
+
+    /// Returns the Events as the objects of a dump, with only the fields that are read.
+    pub(crate) fn to_objects(&self) -> Vec<Value> {
+        let mut objects = Vec::new();
+        for ((namespace, pod), history) in &self.0 {
+            for (index, series) in history.series.iter().enumerate() {
+                objects.push(json!({
+                    "apiVersion": "v1",
+                    "kind": "Event",
+                    "metadata": {"namespace": namespace, "name": format!("{pod}.{index}")},
+                    "involvedObject": {"kind": "Pod", "namespace": namespace, "name": pod},
+                    "reason": series.kind.reason(),
+                    "message": without_configuration(&series.message),
+                    "count": series.count,
+                    "firstTimestamp": series.first.map(to_rfc3339),
+                    "lastTimestamp": series.last.map(to_rfc3339),
+                }));
+            }
+        }
+        objects
     }
 
     fn add(&mut self, event: &Value, waiting: &BTreeSet<(&str, &str)>) {

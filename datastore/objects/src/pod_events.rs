@@ -13,22 +13,54 @@ pub enum SandboxEvent {
     KillFailed,
 }
 
-/// The reasons of such Events.
-const REASONS: [(&str, SandboxEvent); 3] = [
-    ("FailedCreatePodSandBox", SandboxEvent::SandboxFailed),
-    ("SandboxChanged", SandboxEvent::SandboxChanged),
-    ("FailedKillPod", SandboxEvent::KillFailed),
-];
+impl SandboxEvent {
+    const ALL: [Self; 3] = [Self::SandboxFailed, Self::SandboxChanged, Self::KillFailed];
+
+    /// Returns the field `reason` of such an Event.
+    pub fn reason(self) -> &'static str {
+        match self {
+            Self::SandboxFailed => "FailedCreatePodSandBox",
+            Self::SandboxChanged => "SandboxChanged",
+            Self::KillFailed => "FailedKillPod",
+        }
+    }
+}
+
+/// The word with which Multus introduces its configuration in an error.
+const CONFIGURATION: &str = "StdinData";
+
+/// Returns a message without the configuration of Multus, which may contain credentials.
+///
+/// The configuration usually ends the message. If it is a list of bytes, the cause follows it.
+pub fn without_configuration(message: &str) -> String {
+    let mut kept = String::new();
+    let mut rest = message;
+    while let Some((before, configuration)) = rest.split_once(CONFIGURATION) {
+        kept += before.trim_end_matches([' ', ':', '\'']);
+        rest = after_bytes(configuration).unwrap_or_default();
+    }
+    kept + rest
+}
+
+/// Returns what follows a list of bytes such as `:[123 125]` at the start of a text.
+fn after_bytes(text: &str) -> Option<&str> {
+    text.strip_prefix(":[")?
+        .trim_start_matches(|c: char| c.is_ascii_digit() || c == ' ')
+        .strip_prefix(']')
+}
 
 /// Returns what an Event with this reason says about the sandbox of a pod, if anything.
 pub fn start_event(reason: &str) -> Option<SandboxEvent> {
-    let (_, event) = REASONS.iter().find(|(known, _)| *known == reason)?;
-    Some(*event)
+    SandboxEvent::ALL
+        .into_iter()
+        .find(|event| event.reason() == reason)
 }
 
 /// Returns whether the text of an Event contains one of the reasons that [`start_event`] knows.
 pub fn mentions_start_event(text: &str) -> bool {
-    REASONS.iter().any(|(reason, _)| text.contains(reason))
+    SandboxEvent::ALL
+        .iter()
+        .any(|event| text.contains(event.reason()))
 }
 
 /// Returns whether an object is an Event with one of the reasons that [`start_event`] knows.

@@ -9,6 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::outline::Outline;
 use crate::bundle::is_backup_of_pod;
+use crate::collection::Collection;
+use crate::error::DumpError;
 use crate::input::piece::List;
 use crate::mark::{Mark, tracked};
 
@@ -32,6 +34,8 @@ pub(super) struct Coverage {
     pub cut_pods: Vec<(String, String)>,
     /// Whether pods are from a Velero backup, which leaves out those that are being deleted.
     pub is_backup: bool,
+    /// What `collect` has recorded in the inputs.
+    pub collection: Collection,
     shortfalls: Vec<Shortfall>,
     /// All lists, each with the name of its input and the kinds that it may contain.
     lists: Vec<(List, String, BTreeSet<&'static str>)>,
@@ -74,7 +78,7 @@ impl Coverage {
     }
 
     /// Ends the current input.
-    pub fn end(&mut self, name: &str, outline: Outline) {
+    pub fn end(&mut self, name: &str, outline: Outline) -> Result<(), DumpError> {
         let mut contents = std::mem::take(&mut self.current);
         self.is_backup |= is_backup_of_pod(name);
         if let Some(cut) = outline.cut {
@@ -122,6 +126,9 @@ impl Coverage {
             self.mark(name, mark, &contents.counts);
         }
         for list in contents.lists.into_iter().filter(|l| !l.metadata.is_null()) {
+            self.collection
+                .merge(&list.metadata)
+                .map_err(|error| DumpError::new(name, error.to_string()))?;
             let kinds = match list
                 .head
                 .kind
@@ -133,6 +140,7 @@ impl Coverage {
             };
             self.lists.push((list, name.to_owned(), kinds));
         }
+        Ok(())
     }
 
     /// Compares a mark with the number of objects in its input.
