@@ -89,6 +89,7 @@ impl<'a> Known<'a> {
             requests: self.capacity.as_ref().map(|_| Requests {
                 dump: &loaded.dump,
                 events: self.events.as_ref(),
+                collected_at: loaded.collected_at,
             }),
             gaps: &[],
         }

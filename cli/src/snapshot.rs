@@ -9,6 +9,7 @@
 //! | `unprotected` | addresses that are in use without an allocation |
 //! | `model`, `scope`, `not_judged` | [`Loaded`], and what it shows or cannot show |
 
+mod collection;
 mod confirm;
 mod connection;
 mod model;

@@ -110,7 +110,9 @@ pub(crate) fn waiting(
     let needs_events =
         !loaded.is_narrow() && Waiting::has_pods(&loaded.cache, &loaded.dump, select);
     let events = if needs_events {
-        loaded.pod_events().unwrap_or_default()
+        let events = loaded.pod_events().unwrap_or_default();
+        loaded.note_collection(events.as_ref());
+        events
     } else {
         None
     };

@@ -63,6 +63,14 @@ pub struct Facts<'a> {
 }
 
 impl<'a> Facts<'a> {
+    /// Returns the time as of which waiting pods, their Events and the addresses that they could
+    /// get are judged. Unlike [`Self::now`], it never decides about a leak.
+    pub(crate) fn observed_at(&self) -> Time {
+        self.requests
+            .and_then(|requests| requests.collected_at)
+            .unwrap_or(self.now)
+    }
+
     /// Returns what will happen to the leaks.
     pub fn forecast(&self) -> Forecast<'a> {
         let cooldown = self.config.map(Config::cooldown).unwrap_or_default();
@@ -178,4 +186,6 @@ pub struct Requests<'a> {
     pub dump: &'a Dump,
     /// The Events of the waiting pods; `None` if they were not read.
     pub events: Option<&'a PodEvents>,
+    /// The time of a dump, if its waiting pods are judged as of that time.
+    pub collected_at: Option<Time>,
 }

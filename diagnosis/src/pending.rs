@@ -122,7 +122,7 @@ impl Pod<'_> {
             return true;
         }
         let allocated = self.last_allocated(facts.cache);
-        let times = UnixSeconds::of(facts.now).zip(allocated);
+        let times = UnixSeconds::of(facts.observed_at()).zip(allocated);
         let has_lasted = times.is_some_and(|(now, at)| now.since(at) >= ATTEMPT_SECONDS);
         let is_disproved = precedes_allocation(of_plugin(&event.message));
         precedes(event.last, allocated) && (has_lasted || self.is_young || is_disproved)
@@ -181,8 +181,8 @@ pub(crate) fn waiting_pods<'a>(facts: &Facts<'a>, requests: Requests<'a>) -> Vec
         let events = requests.events;
         let history = events.and_then(|events| events.get(pod.namespace, pod.name));
         let node = facts.cache.node_facts(pod.node);
-        pod.is_node_joining = node.is_some_and(|node| is_joining(&node.host, facts.now));
-        pod.is_young = pod.facts.is_young(facts.now);
+        pod.is_node_joining = node.is_some_and(|node| is_joining(&node.host, facts.observed_at()));
+        pod.is_young = pod.facts.is_young(facts.observed_at());
         pod.event = history.and_then(|history| pod.current_failure(&history.failures, facts));
     }
     pods
@@ -197,7 +197,7 @@ pub(crate) fn stuck_by_cache<'a>(facts: &Facts<'a>) -> Vec<Pod<'a>> {
         let is_stuck = pod.vouches()
             && pod.ips.is_empty()
             && pod.finished_from.is_none()
-            && !pod.is_young(facts.now)
+            && !pod.is_young(facts.observed_at())
             && facts.scope.of_node(node).is_none();
         is_stuck.then(|| {
             let (namespace, name) = cache.pod_name(id);

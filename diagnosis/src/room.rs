@@ -55,7 +55,7 @@ impl<'a> Shortages<'a> {
     pub(crate) fn survey(facts: &Facts<'a>) -> Option<Self> {
         let mut shortages = Self {
             facts: *facts,
-            survey: facts.capacity?.survey(facts.now),
+            survey: facts.capacity?.survey(facts.observed_at()),
             trial: Trial::new(facts)?,
             deserted: OnceCell::new(),
             all: BTreeMap::new(),

@@ -97,7 +97,7 @@ pub(crate) fn problem(facts: &Facts<'_>) -> Option<Problem> {
 /// Returns the step for the pods that should be gone, but still have addresses in these pools.
 pub(crate) fn before_adding_capacity(facts: &Facts<'_>, pools: &[String]) -> Option<Step> {
     let is_overdue = |why: Teardown| match why {
-        Teardown::Terminating(deadline) => facts.now - deadline >= MIN_DURATION,
+        Teardown::Terminating(deadline) => facts.observed_at() - deadline >= MIN_DURATION,
         Teardown::DeadSandbox => false,
     };
     let is_short = |pool: &str| pools.iter().any(|name| name == pool);

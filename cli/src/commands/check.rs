@@ -233,6 +233,7 @@ pub(crate) fn checked(args: &CheckArgs) -> Result<Checked, Error> {
     if (has_leaks || !selected.is_empty()) && args.common.output.output != OutputFormat::Name {
         loaded.prepare_advice()?;
     }
+    loaded.use_collection_time(args.common.judging.now);
     let mut known = Known::of(&loaded, now);
     if !selected.is_empty() {
         known = known.with_requests(loaded.pod_events().unwrap_or_default())?;
@@ -252,7 +253,8 @@ pub(crate) fn checked(args: &CheckArgs) -> Result<Checked, Error> {
     let of_calico = loaded
         .waiting_pods()
         .filter(|pod| facts.scope.of_node(pod.node).is_none());
-    let waiting_pods = of_calico.filter(|pod| pod.hangs(now)).count();
+    let observed_at = loaded.collected_at.unwrap_or(now);
+    let waiting_pods = of_calico.filter(|pod| pod.hangs(observed_at)).count();
     Ok(Checked {
         loaded,
         findings: selected,

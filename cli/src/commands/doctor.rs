@@ -10,6 +10,7 @@ use clap::{ArgAction, Args};
 use ipam::Clock as _;
 use ipam_diagnosis::{ClusterVerdict, Diagnosis, Facts, Target, diagnose_with};
 use ipam_dump::CompleteKind;
+use ipam_inspect::pod_events::PodEvents;
 use ipam_inspect::{EVERY_SERVICE, Kinds};
 use ipam_objects::text::time;
 
@@ -44,7 +45,8 @@ pub struct DoctorArgs {
     #[arg(long, value_name = "KIND", value_delimiter = ',')]
     pub complete: Vec<CompleteKind>,
 
-    /// Time to use as the current time, in RFC 3339 format. Default: now.
+    /// Time to use as the current time, in RFC 3339 format. Default: now, but waiting pods in a
+    /// dump from `collect` are diagnosed as of the time of that dump.
     #[arg(long, value_name = "TIME", value_parser = time)]
     pub now: Option<DateTime<Utc>>,
 
@@ -115,6 +117,10 @@ fn examine(args: &DoctorArgs, source: &InputArgs) -> Result<(String, Diagnosis),
         ));
         None
     });
+    loaded.use_collection_time(args.now);
+    if PodEvents::are_needed(&loaded.dump.requests) {
+        loaded.note_collection(events.as_ref());
+    }
     let _progress = Progress::new("simulating fixes");
     let known = Known::of(&loaded, now).with_requests(events)?;
     let mut facts = known.facts();

@@ -190,5 +190,6 @@ fn load(args: &ExplainArgs, name: &TargetName<'_>) -> Result<Loaded, Error> {
     };
     let mut loaded = Loaded::read(args.common.input(), read)?;
     loaded.cache.set_time(Some(args.common.now()));
+    loaded.use_collection_time(args.common.judging.now);
     Ok(loaded)
 }

@@ -149,7 +149,9 @@ pub(crate) fn run(args: &StuckArgs) -> Result<CommandResult, Error> {
     let now = args.common.now();
     loaded.cache.set_time(Some(now));
     let events = loaded.pod_events()?;
+    loaded.use_collection_time(args.common.judging.now);
     if loaded.has_waiting_pods() {
+        loaded.note_collection(events.as_ref());
         loaded.prepare_advice()?;
     }
     loaded.note_unknown(&args.scope);

@@ -77,6 +77,8 @@ pub struct Loaded {
     pub(crate) by_name: ByName,
     /// Whether the pods that the list lacks are known to be gone.
     pub(crate) pod_access: PodAccess,
+    /// The time that [`Self::use_collection_time`] has chosen for waiting pods.
+    pub(crate) collected_at: Option<Time>,
 }
 
 impl Loaded {
@@ -102,6 +104,7 @@ impl Loaded {
             may_unlock: OnceLock::new(),
             by_name: ByName::default(),
             pod_access: PodAccess::default(),
+            collected_at: None,
         }
     }
 

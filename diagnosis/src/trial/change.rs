@@ -104,7 +104,7 @@ impl Change {
 impl Trial<'_> {
     /// Returns the time after the changes.
     pub(crate) fn now(&self) -> Time {
-        let now = self.facts().now;
+        let now = self.facts().observed_at();
         if !self.changes.iter().any(|c| matches!(c, Change::Cool)) {
             return now;
         }
@@ -254,7 +254,7 @@ impl Trial<'_> {
                 adopted.push(IpNet::from(ip));
             }
         }
-        let ipam = capacity.trial(Vec::new(), facts.now);
+        let ipam = capacity.trial(Vec::new(), facts.observed_at());
         if facts.can_simulate()
             && block_on(ipam.adopt(&request)).is_ok()
             && let Ok(after) = block_on(Capacity::read(ipam.store(), Vec::new()))

@@ -202,6 +202,7 @@ trait Tried {
             requests: Some(Requests {
                 dump: &dump,
                 events: None,
+                collected_at: None,
             }),
             gaps: &[],
         })

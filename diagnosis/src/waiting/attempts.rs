@@ -83,7 +83,7 @@ impl Doubt {
         });
         let worst = capacity.clone().with_config(config);
         let worst = worst.with_take_over(takes_over.unwrap_or(false));
-        let worst = Placement::new(worst, Default::default(), facts.now);
+        let worst = Placement::new(worst, Default::default(), facts.observed_at());
         Some(Self { unknown, worst })
     }
 }
@@ -110,7 +110,7 @@ impl<'a> Attempts<'a> {
             facts,
             requests,
             before: capacity.clone(),
-            placement: Placement::new(capacity.clone(), Default::default(), facts.now),
+            placement: Placement::new(capacity.clone(), Default::default(), facts.observed_at()),
             enabled,
             assigned: 0,
             fixed: FixedAddresses::new(facts, forecast, requests, capacity),
@@ -258,7 +258,7 @@ impl<'a> Attempts<'a> {
         let labels = host.labels.clone();
         let room = self
             .before
-            .room(&request, need.family, labels, 1, self.facts.now);
+            .room(&request, need.family, labels, 1, self.facts.observed_at());
         room.shortage
     }
 

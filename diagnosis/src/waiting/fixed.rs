@@ -55,9 +55,10 @@ impl<'a> FixedAddresses<'a> {
     /// Assigns the address that a pod requests. Returns why that fails.
     pub(super) fn assign(&self, pod: &Pod<'_>, ip: IpAddr) -> Option<FixedObstacle> {
         let dump = self.requests.dump;
-        let ipam = self
-            .ipam
-            .get_or_init(|| self.capacity.trial(dump.store.rows(), self.facts.now));
+        let ipam = self.ipam.get_or_init(|| {
+            self.capacity
+                .trial(dump.store.rows(), self.facts.observed_at())
+        });
         let node = self.facts.cache.node_text(pod.node);
         let mut request = AssignIp::new(ip, node);
         if checks_use_of_fixed_addresses(self.facts.calico) {

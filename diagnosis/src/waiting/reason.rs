@@ -57,7 +57,13 @@ fn empty_blocks(facts: &Facts<'_>, before: &mut Capacity, host: &Host, need: &Ne
         return String::new();
     };
     let request = need.request(host);
-    let empty = before.withheld(&request, need.family, host.labels.clone(), NAMED, facts.now);
+    let empty = before.withheld(
+        &request,
+        need.family,
+        host.labels.clone(),
+        NAMED,
+        facts.observed_at(),
+    );
     let empty: Vec<_> = empty
         .into_iter()
         .map(|cidr| block_with_owner(facts.cache, cidr))

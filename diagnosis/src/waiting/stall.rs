@@ -23,7 +23,7 @@ pub(crate) const MIN_DURATION: TimeDelta = TimeDelta::minutes(3);
 
 /// Returns whether an Event that last occurred at this time may still repeat.
 pub(crate) fn is_recent(facts: &Facts<'_>, last: Option<Time>) -> bool {
-    last.is_some_and(|at| facts.now - at < MAX_SILENCE)
+    last.is_some_and(|at| facts.observed_at() - at < MAX_SILENCE)
 }
 
 /// Returns the Events which show that a network step of a pod keeps failing.

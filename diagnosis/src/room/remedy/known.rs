@@ -159,7 +159,7 @@ impl Planner<'_> {
         let host = Host::of(cache, pods.node);
         let request = need.request(&host);
         let wanted = queue.len().max(NAMED);
-        for cidr in capacity.withheld(&request, family, host.labels, wanted, facts.now) {
+        for cidr in capacity.withheld(&request, family, host.labels, wanted, facts.observed_at()) {
             if let Some((_, block)) = cache.block_of(cidr.net())
                 && let BlockOwner::Host(node) = block.owner
                 && cache.node_facts(node).is_some_and(|node| !node.migrating)
