@@ -1,6 +1,7 @@
 //! What `doctor` finds in a dump, and whether its commands end the problem.
 
 mod calico_controller;
+mod collected;
 mod contexts;
 mod cut_off;
 mod following;

@@ -1,8 +1,10 @@
 //! The advice of `doctor` is followed on a cluster with real controllers.
 //!
 //! Each incident is staged, `doctor` runs, and the commands on its screen run as they are printed.
-//! Then all pods must run, and `doctor` must find the cluster healthy. The variable `INCIDENT`
-//! selects the incidents whose name contains its value.
+//! Then all pods must run, and `doctor` must find the cluster healthy. Both times, a dump from
+//! `collect` must have the problems of the cluster.
+//!
+//! The variable `INCIDENT` selects the incidents whose name contains its value.
 
 mod cronjob;
 mod stage;
@@ -165,6 +167,8 @@ async fn busy_and_healthy(stage: &Stage<'_>) {
         assert!(since > 0, "no pod has ended during the runs");
     };
     stays_healthy(["c", "d"]).await;
+    // Only without leaks, because a dump does not show that an operator will release them.
+    stage.user.diagnosis_of_dump().await.needs(&[]);
 
     stage.install(&["config.mode=enforce"]).await;
     let web = format!("{}/web", stage.namespace);

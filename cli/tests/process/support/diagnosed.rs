@@ -26,12 +26,19 @@ impl Diagnosed {
         self.item["problems"].as_array().expect("a list")
     }
 
+    /// Returns the kinds of the problems that need a person.
+    pub fn needed(&self) -> Vec<&str> {
+        self.problems()
+            .iter()
+            .filter(|problem| problem["needsPerson"] == true)
+            .map(|problem| text(&problem["kind"]))
+            .collect()
+    }
+
     /// Asserts the kinds of the problems that need a person, and the exit status that follows.
     #[track_caller]
     pub fn needs(&self, kinds: &[&str]) -> &Self {
-        let needed = self.problems().iter().filter(|p| p["needsPerson"] == true);
-        let found = Vec::from_iter(needed.map(|problem| text(&problem["kind"])));
-        assert_eq!(found, kinds, "{:#}", self.item);
+        assert_eq!(self.needed(), kinds, "{:#}", self.item);
         let status = if kinds.is_empty() { 0 } else { 2 };
         assert_eq!(self.status, status, "{:#}", self.item);
         self

@@ -310,6 +310,11 @@ impl Stage<'_> {
         let found = self.user.diagnosis().await;
         assert_eq!(found.problems()[0]["kind"], kind, "{screen}");
         found.affects_count(waiting);
+        self.user
+            .diagnosis_of_dump()
+            .await
+            .needs(&found.needed())
+            .affects_count(waiting);
 
         self.user.follow(&screen).await;
         let run = async || self.count("", |pod| !pod.used().is_empty() && !pod.deleting) == pods;
@@ -317,6 +322,7 @@ impl Stage<'_> {
         assert_eq!(self.released(), leaks.iter().copied().collect());
         self.assert_allocated(&survivors).await;
         say(self.assert_healthy().await);
+        self.user.diagnosis_of_dump().await.needs(&[]);
         found
     }
 

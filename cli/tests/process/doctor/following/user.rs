@@ -45,10 +45,17 @@ impl User {
 
     /// Runs `doctor`, and returns its result as JSON.
     pub async fn diagnosis(&self) -> Diagnosed {
-        let doctor = self
-            .terminal
-            .shell("ipamctl doctor --context test -o json")
-            .await;
+        self.diagnose("ipamctl doctor --context test -o json").await
+    }
+
+    /// Runs `collect`, and returns the result of `doctor` for that dump.
+    pub async fn diagnosis_of_dump(&self) -> Diagnosed {
+        self.diagnose("ipamctl collect - --context test | ipamctl doctor --from - -o json")
+            .await
+    }
+
+    async fn diagnose(&self, script: &str) -> Diagnosed {
+        let doctor = self.terminal.shell(script).await;
         let list: Value =
             serde_json::from_str(&doctor.output).unwrap_or_else(|_| panic!("{doctor:?}"));
         Diagnosed {
