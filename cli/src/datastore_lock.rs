@@ -50,7 +50,8 @@ fn judge_lock(loaded: &Loaded) -> Unlock {
     match cluster.migration() {
         Ok(state) if is_left_behind(cluster.store.group(), state) => Unlock::Never,
         Ok(Some(Migration::BothLocked)) | Err(_) => Unlock::Unsure,
-        Ok(Some(Migration::Unknown)) => without_v3,
+        // After v3.32.1, the migration locks v1 before it creates the cluster information of v3.
+        Ok(Some(Migration::Unknown | Migration::NotStarted)) => without_v3,
         Ok(_) => Unlock::Safe,
     }
 }

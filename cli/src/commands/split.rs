@@ -310,7 +310,7 @@ fn text(pool: &str, parts: &[PoolPart]) -> String {
         text += "The new pools are disabled, like the old pool.\n";
     }
     if done {
-        text += "Run `ipamctl unlock` to unlock the datastore.\n";
+        text += "If you locked the datastore for the split, run `ipamctl unlock`.\n";
     }
     text
 }

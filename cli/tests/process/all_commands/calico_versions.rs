@@ -305,10 +305,16 @@ async fn commands_use_v3_after_a_migration_and_never_unlock_v1() {
     let text = expect(&old, &format!("{stuck} {v1}"), 2, &["deliberately leaves"]);
     assert!(!text.contains("ipamctl unlock"), "{text}");
 
-    // Without a cluster information in v3, the lock of v1 is an ordinary one.
+    // A migration that waits for conflicts to be resolved has no cluster information in v3 yet.
     let path = format!("{V3}/clusterinformations/default");
     remove(&plane.client().await, &path).await;
+    for command in [stuck, "doctor -o wide"] {
+        let text = expect(&old, command, 2, &["datastoremigrations"]);
+        assert!(!text.contains("ipamctl unlock"), "{text}");
+    }
     expect(&old, "unlock", 0, &["is unlocked"]);
+    expect(&old, "lock", 0, &["is locked"]);
+    expect(&old, stuck, 2, &["ipamctl unlock"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
