@@ -11,8 +11,8 @@ pub(crate) fn rolls(workload: &Workload) -> bool {
 }
 
 /// What a person must know first. The strategies of workloads are not read.
-pub(crate) const STRATEGY: &str = "the update strategy is RollingUpdate. Recreate stops all \
-    replicas at the same time, and OnDelete does not restart any";
+pub(crate) const STRATEGY: &str = "the update strategy is acceptable. Unlike RollingUpdate, \
+    Recreate stops all replicas at the same time, and OnDelete does not restart any";
 
 /// Returns the steps that restart a workload, and wait for that.
 pub(crate) fn steps(namespace: &str, workload: &Workload, effect: &str) -> [Step; 2] {

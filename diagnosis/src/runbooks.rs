@@ -21,3 +21,4 @@ pub(crate) const PERMIT: &str = "docs/operations.md#permit-a-mass-release";
 pub(crate) const START_AGAIN: &str = "docs/operations.md#starting-it-again";
 pub(crate) const OPERATOR_ABSENT: &str = "docs/runbooks.md#ipamoperatorabsent";
 pub(crate) const LEADERLESS: &str = "docs/runbooks.md#ipamoperatorleaderless";
+pub(crate) const TIGERA_FAMILIES: &str = "docs/capacity.md#ip-families-under-the-tigera-operator";

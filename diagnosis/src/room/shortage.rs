@@ -19,7 +19,7 @@ use super::pool_name;
 use super::remedy::Plan;
 use crate::naming::{Defect, Namings, Unusable};
 use crate::need::{Need, PodNeeds, index_of, is_configured};
-use crate::{Affected, Area, Facts, Problem, ProblemKind, Severity};
+use crate::{Affected, Area, Facts, Problem, ProblemKind, Severity, runbooks};
 
 /// Why there is no room.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -207,7 +207,9 @@ fn required_by_tigera(facts: &Facts<'_>, family: Family) -> Option<String> {
         return Some(rule);
     }
     Some(format!(
-        "{rule}. If pods do not need this address family, disable the pool"
+        "{rule}. If pods do not need IPv{}, disable the pool. See {}",
+        family.number(),
+        runbooks::TIGERA_FAMILIES
     ))
 }
 

@@ -33,7 +33,10 @@ pub(crate) enum Harm {
     /// The pool, whose blocks have the prefix length `size`, would overlap a block of another size.
     OverlapsBlock { block: IpNet, size: u8 },
     /// No pod has used the pool, so others than pods may use its addresses.
-    NotForPods,
+    NotForPods {
+        /// Whether the Tigera operator manages the pool.
+        is_managed: bool,
+    },
     /// New pods would need an address of this family, and get none on these nodes.
     NewFamily {
         family: Family,
@@ -84,7 +87,7 @@ impl fmt::Display for Harm {
                 family.number(),
                 Affected::of(nodes).phrase(NAMED)
             ),
-            Self::NotForPods => f.write_str(
+            Self::NotForPods { .. } => f.write_str(
                 "may assign addresses that belong to another network. The pool has no blocks and \
                  no pods, so it may exist only to exempt that network from NAT",
             ),
@@ -104,7 +107,12 @@ impl Harm {
                 "Use a different range, or the same block size as the existing blocks"
             }
             Self::NewFamily { .. } => "First add a pool of that IP family that all pods can use",
-            Self::NotForPods => "Enable the pool only if you know that it is intended for pods",
+            Self::NotForPods { is_managed: true } => {
+                "Enable the pool in the Installation only if you know that it is intended for pods"
+            }
+            Self::NotForPods { is_managed: false } => {
+                "Enable the pool only if you know that it is intended for pods"
+            }
         }
     }
 }
@@ -153,8 +161,12 @@ impl Trial<'_> {
         }
         let exposed = self.exposed(change, &after);
         let has_hopeless_user = !exposed.values().all(User::can_be_protected);
-        if !has_hopeless_user && self.is_of_unknown_purpose(change) {
-            return Some(Harm::NotForPods);
+        if !has_hopeless_user
+            && let Change::Enable(name) = change
+            && self.is_of_unknown_purpose(name)
+        {
+            let is_managed = self.facts().is_managed(name);
+            return Some(Harm::NotForPods { is_managed });
         }
         if !exposed.is_empty() {
             return Some(Harm::Exposes(exposed));
@@ -195,10 +207,7 @@ impl Trial<'_> {
         Some(Harm::OverlapsBlock { block, size })
     }
 
-    fn is_of_unknown_purpose(&self, change: &Change) -> bool {
-        let Change::Enable(name) = change else {
-            return false;
-        };
+    fn is_of_unknown_purpose(&self, name: &str) -> bool {
         let facts = self.facts();
         self.cidr_of(name).is_some_and(|cidr| {
             !facts.has_blocks(cidr) && !facts.cache.reported().any(|(ip, _)| cidr.contains(&ip))

@@ -56,6 +56,10 @@ fn any_enabled_pool_makes_new_pods_need_its_family() {
     ] {
         let cluster = with_ipv6(of_tigera(), spec);
         doctor(&cluster).needs(&[kind]).mentions(&["six"]);
+        printed(&cluster, "doctor").mentions(&[
+            "six",
+            "docs/capacity.md#ip-families-under-the-tigera-operator",
+        ]);
         let (rows, _, status) = cluster.run(&["room"]);
         let is_full =
             |row: &Value| row["node"] == "b" && row["family"] == "IPv6" && row["room"] == 0;

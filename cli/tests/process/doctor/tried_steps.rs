@@ -334,6 +334,26 @@ fn a_pool_of_the_tigera_operator_is_changed_in_the_installation() {
 }
 
 #[test]
+fn advice_without_a_command_points_to_the_installation_of_a_managed_pool() {
+    let managed =
+        json!({"metadata": {"labels": {"app.kubernetes.io/managed-by": "tigera-operator"}}});
+    let unselected = roomy().change(
+        "IPPool",
+        json!({"spec": {"nodeSelector": "zone == 'typo'"}}),
+    );
+    let unused = Cluster::new("v3.31.0")
+        .node("a")
+        .pool("no-nat", "172.16.0.0/26")
+        .with(disabled())
+        .used("10.0.0.0/29", "a", 2);
+    for cluster in [unselected, unused] {
+        let cluster = cluster.waiting("w", "a");
+        printed(&cluster, "doctor").omits(&["Installation"]);
+        printed(&cluster.change("IPPool", managed.clone()), "doctor").mentions(&["Installation"]);
+    }
+}
+
+#[test]
 fn strict_affinity_follows_a_pool_for_the_nodes_that_borrow() {
     let wording = wording!();
     let owners = ["a", "b"].map(|node| json!({"namespace": "ns", "pod": node, "node": node}));

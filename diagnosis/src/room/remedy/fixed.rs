@@ -13,7 +13,7 @@ use crate::need::Need;
 use crate::placement::Host;
 use crate::room::Lack;
 use crate::room::outcome::has_room;
-use crate::trial::{Change, NewPool, Setting, Trial, edit_pool};
+use crate::trial::{Change, NewPool, POOL_LIST, Setting, Trial, edit_pool};
 use crate::{Affected, Command, Facts, Step, runbooks};
 
 /// Similarity, from 0 to 1, from which a name counts as a misspelling of another.
@@ -224,6 +224,12 @@ fn compare_labels(facts: &Facts<'_>, side: Side<'_>) -> Step {
         let by_name = "If a pool is only ever requested by name, give it the selector `!all()` or \
             `assignmentMode: Manual`";
         comparisons.push(by_name.into());
+    }
+    let pools = enabled(facts.pools, side.key.family);
+    if pools.iter().any(|pool| facts.is_managed(&pool.name)) {
+        comparisons.push(format!(
+            "Change a pool of the Tigera operator only in {POOL_LIST}"
+        ));
     }
     let task = "find out which pool the pod should use and which label is missing";
     comparisons.insert(0, task.into());
