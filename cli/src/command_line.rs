@@ -82,7 +82,7 @@ pub enum Command {
     Configure(ConfigureArgs),
     /// Split a pool into smaller pools.
     Split(SplitArgs),
-    /// Lock the datastore so that Calico stops assigning and releasing pod addresses.
+    /// Lock the datastore, which stops new pods and policy updates on every node.
     Lock(LockArgs),
     /// Unlock the datastore, and show who locked it and why.
     Unlock(UnlockArgs),

@@ -60,7 +60,8 @@ pub enum Error {
     NotFound(String),
     /// No pod of the operator has these labels. The second text is the command `doctor`.
     #[error(
-        "no pod with the labels {0} was found. To check a cluster that has no operator, run `{1}`"
+        "no pod with the labels {0} was found. The operator may be stopped or not installed. To \
+         check the cluster, run `{1}`"
     )]
     NoOperator(String, String),
     /// A request is invalid, or a condition for it does not hold. Nothing was written.

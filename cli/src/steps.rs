@@ -149,7 +149,8 @@ pub(crate) fn steps_text(
         for remark in remarks {
             out += &screen.fold(&sentence(&remark, '.'), indent);
         }
-        for line in step.command.iter().flat_map(|c| c.lines(target, width)) {
+        let command = step.command.iter().flat_map(|c| c.lines(target, width));
+        for line in command.chain(step.yaml.clone()) {
             out += &format!("{}{line}\n", " ".repeat(COMMANDS_AT));
         }
     }

@@ -480,7 +480,10 @@ fn why_breaker_holds(counted: Counted, operator: &OperatorPresence) -> String {
     if counted.trips(&limit) {
         brake::total_and_limit(counted, &limit)
     } else {
-        "the circuit breaker is still engaged".into()
+        brake::with_past_releases(
+            "the circuit breaker is still engaged".into(),
+            counted.released,
+        )
     }
 }
 

@@ -265,11 +265,8 @@ fn adrift(state: &OperatorState, pod: &str, although: &str) -> Problem {
     let delete = changes::stop_operator(&state.namespace, pod);
     let evidence = "the pod still renews its Lease, so it may release addresses. Without a working \
         kubelet, the pod receives no configuration changes, not even a pause";
-    let withdraw = format!(
-        "if the pod is still the leader a minute later, set the Helm value \
-        config.mode=audit to revoke its permission to release addresses. {}",
-        changes::KEEP_IN_VALUES_FILE
-    );
+    let withdraw = "if the pod is still the leader a minute later, revoke its permission to release \
+        addresses. To do so, set `mode: audit` under `config` in your values file, and apply the file";
     Problem {
         evidence: vec![evidence.into()],
         steps: vec![

@@ -31,6 +31,9 @@ pub struct Step {
     /// The command that does it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub command: Option<Command>,
+    /// A line for the user's values file. The text says where it belongs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub yaml: Option<String>,
 }
 
 impl Step {
@@ -43,6 +46,7 @@ impl Step {
             subject: None,
             starts_pods: None,
             command: None,
+            yaml: None,
         }
     }
 
@@ -119,11 +123,14 @@ impl Step {
         first.chain(effect).collect()
     }
 
-    /// Returns the action and the remarks, for outputs that have one text for a step.
+    /// Returns the action, the remarks and the YAML, for outputs that have one text for a step.
     pub fn instruction(&self) -> String {
-        [vec![self.text.clone()], self.remarks()]
-            .concat()
-            .join(". ")
+        let mut parts = vec![self.text.clone()];
+        parts.extend(self.remarks());
+        if let Some(yaml) = &self.yaml {
+            parts.push(format!("The line is `{yaml}`"));
+        }
+        parts.join(". ")
     }
 
     /// Returns the whole step as one text, with the command between backticks.
@@ -209,7 +216,7 @@ pub struct Target {
     pub assigned_by: Option<Assigner>,
 }
 
-/// A command of `ipamctl`, `kubectl` or `helm`. It never has `--yes` or `--force`.
+/// A command of `ipamctl` or `kubectl`. It never has `--yes` or `--force`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Command {
     /// The program and its arguments, without quotes, and without the options of a [`Target`].
@@ -292,13 +299,6 @@ impl Command {
         Self::ipamctl("simulate --reserve").with_range("")
     }
 
-    fn value_or_placeholder(mut self, value: Option<&str>, placeholder: &str) -> Self {
-        if value.is_none() {
-            self.placeholders.push(placeholder.into());
-        }
-        self.value(value.unwrap_or(placeholder))
-    }
-
     /// Only `simulate` gets a placeholder for a range, so none can reach a server.
     fn with_range(mut self, before: &str) -> Self {
         self.placeholders.push(RANGE.into());
@@ -336,11 +336,7 @@ impl Command {
             options.extend(value.iter().map(|value| format!("{option}={value}")));
         };
         add("--kubeconfig", &target.kubeconfig);
-        if self.argv.first().is_some_and(|name| name == "helm") {
-            add("--kube-context", &target.context);
-        } else {
-            add("--context", &target.context);
-        }
+        add("--context", &target.context);
         if self.is_ipamctl() {
             add("--api-group", &target.api_group);
             let name = self.argv.get(1).map_or("", String::as_str);

@@ -134,8 +134,8 @@ pub(crate) fn join_pods_of_operator(
     };
     let problem = &mut problems[at];
     problem.also.push(Area::Operator);
-    let evidence = "the operator's own pods are also affected. With the Helm value \
-        hostNetwork=true in your values file, they do not need a pod address";
+    let evidence = "the operator's own pods are also affected. With \
+        `hostNetwork: true` in your values file, they do not need a pod address";
     // Only two pieces are shown by default, and the first explains the remedy.
     let second = problem.evidence.len().min(1);
     problem.evidence.insert(second, evidence.into());

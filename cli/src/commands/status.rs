@@ -7,7 +7,6 @@ use ipam_client::admin::{
     OPERATOR, OperatorPod, operator_pods, read_admin_address, read_admin_port,
 };
 use ipam_diagnosis::Command;
-use ipam_inspect::installed::helm_release;
 use ipam_objects::text::{integer, namespace_name, url};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -87,9 +86,6 @@ pub(crate) struct Replica {
     pub status: Option<Value>,
     #[serde(skip)]
     reported: Option<Reported>,
-    /// Its Helm release, if it needs a permit and has one.
-    #[serde(skip)]
-    helm_release: Option<String>,
 }
 
 impl Item for Replica {
@@ -112,7 +108,6 @@ impl Replica {
             error: decoded.as_ref().err().cloned(),
             status: read.ok(),
             reported: decoded.ok(),
-            helm_release: None,
         }
     }
 
@@ -183,9 +178,6 @@ fn in_cluster(args: &StatusArgs) -> Result<Vec<Replica>, Error> {
         return Err(Error::NoOperator(args.selector.clone(), doctor));
     }
     pods.sort_by(|a, b| a.namespace.cmp(&b.namespace));
-    // An upgrade would apply the stored values of a release with the rights of the user, so none is
-    // advised while it is open which namespace has the real operator.
-    let is_only_namespace = pods.iter().all(|pod| pod.namespace == pods[0].namespace);
     let connection = cluster.store.connection();
     let read = |pod: &OperatorPod| {
         let status = cluster.wait(read_admin_port(connection, pod, args.port, STATUS));
@@ -194,16 +186,6 @@ fn in_cluster(args: &StatusArgs) -> Result<Vec<Replica>, Error> {
         if replica.is_not_running() {
             // The API server only says "pod not found".
             replica.error = Some("the pod is not running".into());
-        }
-        if is_only_namespace
-            && replica
-                .reported
-                .as_ref()
-                .and_then(Reported::engaged)
-                .is_some()
-        {
-            replica.helm_release =
-                cluster.wait(helm_release(&cluster.store, &pod.namespace, &pod.name));
         }
         replica
     };

@@ -60,19 +60,24 @@ fn leaks_need_a_person_unless_the_operator_releases_them() {
     assert_eq!(found.commands(), [""; 0]);
     let release = "ipamctl release --all-leaked --config=";
     for (config, fix) in [
-        ("mode: audit", release),
-        ("mode: enforce\npaused: true", release),
-        ("mode: enforce\ngc: {leakGracePeriod: 0s}", release),
+        ("mode: audit", Some(release)),
+        ("mode: enforce\npaused: true", Some(release)),
+        ("mode: enforce\ngc: {leakGracePeriod: 0s}", Some(release)),
         (
             "mode: enforce\nbrake: {minAddresses: 3, maxShare: 0.2}",
-            "helm upgrade ",
+            None,
         ),
     ] {
         let found = with_operator(&cluster, config);
         found.needs(&["leaks"]).worded(&wording);
         let commands = found.commands();
-        assert_eq!(commands.len(), 1, "{commands:?}");
-        assert!(commands[0].starts_with(fix), "{commands:?}");
+        if let Some(fix) = fix {
+            assert_eq!(commands.len(), 1, "{commands:?}");
+            assert!(commands[0].starts_with(fix), "{commands:?}");
+        } else {
+            assert_eq!(commands, [""; 0]);
+            found.mentions(&["upTo"]);
+        }
     }
     let just_below = "mode: enforce\nbrake: {minAddresses: 3, maxShare: 0.3}";
     with_operator(&cluster, just_below).needs(&[]);

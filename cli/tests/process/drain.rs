@@ -581,6 +581,12 @@ fn both_commands_fit_80_columns() {
     golden("planning.80.txt", session(&commands, &from, Some("80")));
 }
 
+#[test]
+fn the_plan_for_a_new_cluster_lists_each_block_size() {
+    let commands = ["simulate --new-cluster --nodes 300"];
+    golden("new-cluster.100.txt", session(&commands, &[], Some("100")));
+}
+
 /// The example of `room` has a test of its own.
 #[test]
 fn the_manual_shows_what_the_commands_print() {

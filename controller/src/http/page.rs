@@ -63,6 +63,7 @@ impl PageKind {
             None
         };
         let mut lead = None;
+        let mut shows_permit = false;
         let content = match self {
             PageKind::Overview => {
                 let known = Known::of(state, report);
@@ -70,6 +71,7 @@ impl PageKind {
                 let forecast = known.facts().forecast();
                 let diagnosis = known.diagnosis_with(&forecast);
                 lead = Some(verdict::verdict(&diagnosis, state, &target));
+                shows_permit = diagnosis.as_ref().is_ok_and(verdict::shows_permit);
                 overview::overview(state, query, report, Outlook::of(&forecast))
             }
             PageKind::Blocks => blocks(state, query),
@@ -86,6 +88,7 @@ impl PageKind {
             search_text: query.q.as_deref(),
             reload_url: &query.link(path),
             lead: lead.as_ref(),
+            shows_permit,
         };
         Some(parts::frame(&frame, Some(state), report, &content))
     }
@@ -101,6 +104,7 @@ pub fn explained(state: &StateSnapshot<'_>, ip: IpAddr, report: &PassSummary) ->
         search_text: Some(&text),
         reload_url: &url,
         lead: None,
+        shows_permit: false,
     };
     parts::frame(&frame, Some(state), report, &explanation(state, ip))
 }

@@ -307,12 +307,16 @@ fn names_are_escaped_and_foreign_hosts_are_refused() {
 
 /// Returns the overview of an operator on a live cluster after a script.
 fn overview_after(script: &str, report: &PassSummary) -> String {
+    page_after(PageKind::Overview, script, report)
+}
+
+fn page_after(kind: PageKind, script: &str, report: &PassSummary) -> String {
     let mut world = World::default();
     world.say(script).unwrap_or_else(|e| panic!("{e}"));
     let (policy, recent) = (world.operator.policy(), VecDeque::new());
     let now = Now::both(world.now());
     let state = world.operator.snapshot(&policy, now, &recent);
-    let page = PageKind::Overview.page(&state, &PageQuery::default(), report);
+    let page = kind.page(&state, &PageQuery::default(), report);
     page.expect("exists")
 }
 

@@ -128,7 +128,7 @@ fn text_and_json_say_what_the_circuit_breaker_holds_and_what_to_do() {
     for mode in ["--mode enforce", "--mode audit"] {
         let text = simulate(&dump, mode);
         assert!(text.contains("First make sure that the pods"), "{text}");
-        assert!(text.contains("\n    helm upgrade "), "{text}");
+        assert!(text.contains("\n    allow: {upTo: 126, "), "{text}");
 
         let document = json(mode);
         let held = document["held"].as_array().expect("a list");
@@ -137,8 +137,8 @@ fn text_and_json_say_what_the_circuit_breaker_holds_and_what_to_do() {
         let breaker = &document["summary"]["breaker"];
         assert_eq!([&breaker["held"], &breaker["total"]], [120, 121], "{mode}");
         let steps = breaker["steps"].as_array().expect("a list");
-        let command = &steps.last().expect("a step")["command"]["argv"];
-        assert_eq!([&command[0], &command[1]], ["helm", "upgrade"]);
+        let permit = steps.last().expect("a step")["yaml"].as_str();
+        assert!(permit.expect("a permit").starts_with("allow: {upTo: 126, "));
 
         let lifted = json(&format!("{mode} --brake-max-share 1"));
         assert_eq!(lifted["held"], json!([]), "{mode}");

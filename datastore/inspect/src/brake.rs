@@ -110,10 +110,22 @@ pub fn total_and_limit(counted: Counted, limit: &Limit) -> String {
     };
     // Without rounding, 0.07 would become 7.000000000000001.
     let percent = (limit.share * 1e6).round() / 1e4;
-    format!(
+    let text = format!(
         "{affected} of {total} pod and VM addresses would be released within {window}. The limit \
          (brake.maxShare) is {percent}%"
-    )
+    );
+    with_past_releases(text, counted.released)
+}
+
+/// Adds to a description of the circuit breaker how many of the counted addresses are gone, because
+/// these may need a recovery. Neither text has a final full stop.
+pub fn with_past_releases(text: String, released: u64) -> String {
+    match released {
+        0 => text,
+        _ => {
+            format!("{text}. The operator has already released {released} of the counted addresses")
+        }
+    }
 }
 
 /// Returns whether the circuit breaker counts an allocation: the owner must be a pod or VM whose
@@ -135,16 +147,20 @@ pub fn brake_allowance(addresses: u64, now: DateTime<Utc>) -> String {
 /// The largest `brake.allow.upTo`.
 const MAX_ALLOWANCE: u64 = 1_000_000;
 
-/// How to read [`proposed_values`], as the end of a sentence that asks for a permit.
-pub const PROPOSAL: &str = "for one hour with these chart values, which include a margin of 5% (at \
-                            least 5 addresses) for new leaks";
+/// How to use [`proposed_permit`], as sentences without a final full stop.
+pub const PROPOSAL: &str = "In your values file, put the following line under `brake` in the \
+    existing `config`, and apply the file. The permit lasts one hour, and includes a margin for \
+    new leaks";
 
-/// Returns the chart values that permit the `due` releases, as an argument of Helm's `--set`.
-pub fn proposed_values(due: u64, now: DateTime<Utc>) -> String {
+/// Returns the line of YAML that permits the `due` releases.
+///
+/// The line omits its parents `config` and `brake`. If a values file has a key twice, Helm silently
+/// discards all settings under the first one.
+pub fn proposed_permit(due: u64, now: DateTime<Utc>) -> String {
     let margin = due.div_ceil(20).max(5);
     let up_to = due.saturating_add(margin).min(MAX_ALLOWANCE);
     let until = end_of_allowance(now);
-    format!("config.brake.allow.upTo={up_to},config.brake.allow.until={until}")
+    format!("allow: {{upTo: {up_to}, until: \"{until}\"}}")
 }
 
 fn end_of_allowance(now: DateTime<Utc>) -> String {
@@ -204,16 +220,17 @@ mod tests {
         };
         let text = total_and_limit(counted, &limit);
         assert!(
-            text.starts_with("261 of 296 ") && text.ends_with(" 7%"),
+            text.starts_with("261 of 296 ") && text.contains(" 7%."),
             "{text}"
         );
+        assert!(text.contains("already released 148 "), "{text}");
     }
 
     #[test]
     fn a_proposed_permit_has_a_margin_and_is_valid() {
         for (due, up_to) in [(1, 6), (100, 105), (234, 246), (u64::MAX, 1_000_000)] {
-            let values = proposed_values(due, Time::UNIX_EPOCH);
-            assert!(values.contains(&format!("upTo={up_to},")), "{values}");
+            let values = proposed_permit(due, Time::UNIX_EPOCH);
+            assert!(values.contains(&format!("upTo: {up_to},")), "{values}");
         }
     }
 

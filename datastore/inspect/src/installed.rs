@@ -1,6 +1,5 @@
 //! Finds the installed operators, and reads their configuration files.
 
-mod helm;
 mod installation;
 mod state;
 mod values;
@@ -17,7 +16,6 @@ use ipam_client::store::KubeStore;
 use ipam_dump::config_file;
 use serde_json::Value;
 
-pub use self::helm::helm_release;
 use self::installation::Workload;
 pub use self::installation::{Installation, InstalledPod};
 pub use self::state::{Breaker, Condition, Health, IdleLeader, OperatorState, Overdue};

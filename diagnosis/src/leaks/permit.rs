@@ -4,10 +4,9 @@
 //! counts the earlier releases of the operator, so the next single leak can engage it again.
 
 use ipam_accounting::plural::quantity;
-use ipam_inspect::brake::proposed_values;
+use ipam_inspect::brake::{PROPOSAL, proposed_permit};
 
 use super::Forecast;
-use crate::changes::{self, KEEP_IN_VALUES_FILE};
 use crate::{Step, runbooks};
 
 impl Forecast<'_> {
@@ -19,18 +18,11 @@ impl Forecast<'_> {
             return None;
         }
         let leaks = quantity(counted.due, "leak", "leaks");
-        let values = proposed_values(counted.due, self.now);
-        let namespace = self
-            .operator
-            .state()
-            .map(|state| state.namespace.as_str())
-            .filter(|namespace| !namespace.is_empty());
-        let text = format!(
-            "permit the operator to release {leaks}. Fill in your Helm release and its installed \
-             chart. {KEEP_IN_VALUES_FILE}. Without the chart, or with GitOps, see {}",
-            runbooks::PERMIT
-        );
-        let step = Step::run(text, changes::permit(None, namespace, &values));
+        let text = format!("permit the operator to release {leaks}. {PROPOSAL}");
+        let step = Step {
+            yaml: Some(proposed_permit(counted.due, self.now)),
+            ..Step::see(text, runbooks::PERMIT)
+        };
         Some(step.after_checking(self.breaker_condition(counted)))
     }
 

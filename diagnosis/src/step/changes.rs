@@ -7,7 +7,6 @@
 //! |---|---|
 //! | `adopt` | The pods were read the way `adopt` reads them. |
 //! | `release`, `repair` | Calico's migration cannot be holding the lock. For a release, no pods are hidden, and the step warns if the operator is stopped or paused. |
-//! | permit releases | The circuit breaker holds them back. |
 //! | create a pool | The simulation passes. The user chooses the range. Encapsulation and NAT are copied from existing pools. |
 //! | create a reservation, change settings | The simulation passes. A reservation for nodes never covers a whole pool. |
 //! | enable or disable a pool | The simulation passes. The Tigera operator's Installation is changed first. Virtual machines that could not restart are listed. |
@@ -192,21 +191,4 @@ pub(crate) fn stop_operator(namespace: &str, pod: &str) -> Command {
     kubectl("delete pod --wait=false --ignore-not-found -n")
         .value(namespace)
         .value(pod)
-}
-
-/// What to do after every change of a value on Helm's command line.
-pub const KEEP_IN_VALUES_FILE: &str =
-    "Add the change to your values file too, or the next upgrade will undo it";
-
-/// Gives a Helm release of the operator the values of a permit. The chart is a placeholder, and so is
-/// each name that is unknown.
-pub fn permit(release: Option<&str>, namespace: Option<&str>, values: &str) -> Command {
-    Command::new("helm")
-        .words("upgrade")
-        .value_or_placeholder(release, "RELEASE")
-        .value_or_placeholder(None, "CHART")
-        .words("-n")
-        .value_or_placeholder(namespace, "NAMESPACE")
-        .words("--reset-then-reuse-values --set")
-        .value(values)
 }

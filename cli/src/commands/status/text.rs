@@ -2,9 +2,8 @@
 
 use ipam::{Clock as _, SystemClock};
 use ipam_accounting::plural::quantity;
-use ipam_diagnosis::changes::{self, KEEP_IN_VALUES_FILE};
 use ipam_diagnosis::{Area, ClusterVerdict, Command, Step, Target};
-use ipam_inspect::brake::{Counted, PROPOSAL, proposed_values};
+use ipam_inspect::brake::{Counted, PROPOSAL, proposed_permit};
 
 use super::Replica;
 use crate::operator_state::{AuditRecord, Reported};
@@ -24,7 +23,7 @@ const SEVERAL: &str = "Several namespaces contain pods with the operator's label
 pub(super) fn all(namespaces: &[&[Replica]], target: &Target, screen: &Screen) -> String {
     let part = |replicas: &[Replica]| {
         let verdict = verdict(replicas, target, screen);
-        format!("{verdict}\n{}", states(replicas, target, screen))
+        format!("{verdict}\n{}", states(replicas, screen))
     };
     if let [only] = namespaces {
         return part(only);
@@ -79,7 +78,7 @@ fn verdict(replicas: &[Replica], target: &Target, screen: &Screen) -> String {
 }
 
 /// Formats the table of the replicas, and what there is to say about each.
-fn states(replicas: &[Replica], target: &Target, screen: &Screen) -> String {
+fn states(replicas: &[Replica], screen: &Screen) -> String {
     let mut table = TextTable::new([
         column("REPLICA", 0),
         column("ROLE", 0),
@@ -110,7 +109,7 @@ fn states(replicas: &[Replica], target: &Target, screen: &Screen) -> String {
                 .map(|line| screen.fold(line, 0)),
         );
         if let Some(counted) = status.engaged() {
-            below += &permit(counted, replica, target, screen);
+            below += &permit(counted, screen);
         }
     }
     let mut unfinished = replicas.iter().filter(|replica| !replica.is_finished());
@@ -201,23 +200,15 @@ fn audit_record(record: &AuditRecord) -> String {
 }
 
 /// Describes the engaged circuit breaker, and how to permit the releases.
-fn permit(counted: Counted, replica: &Replica, target: &Target, screen: &Screen) -> String {
+fn permit(counted: Counted, screen: &Screen) -> String {
     let due = counted.due;
     let addresses = quantity(due, "address", "addresses");
     let question = format!(
         "The circuit breaker is blocking the release of {addresses}. If these are real leaks, \
-         permit their release {PROPOSAL}:"
+         permit their release. {PROPOSAL}:"
     );
-    let values = proposed_values(due, SystemClock.now());
-    let mut text = format!("{}  {values}\n", screen.fold(&question, 0));
-    if let (Some(release), Some(namespace)) = (&replica.helm_release, replica.namespace()) {
-        let upgrade = changes::permit(Some(release), Some(namespace), &values);
-        let how = "If you manage this Helm release, replace CHART with the installed version of \
-                   the chart and run:";
-        text += &format!("{}  {}\n", screen.fold(how, 0), upgrade.line(target));
-        text += &screen.fold(&format!("{KEEP_IN_VALUES_FILE}."), 0);
-    }
-    text
+    let line = proposed_permit(due, SystemClock.now());
+    format!("{}  {line}\n", screen.fold(&question, 0))
 }
 
 #[cfg(test)]
@@ -249,7 +240,7 @@ mod tests {
     fn a_missing_leader_is_reported_only_if_all_replicas_are_known() {
         let standby = || Replica::new("a".into(), String::new(), Ok(json!({"leader": false})));
         let unknown = || Replica::new("b".into(), String::new(), Err("refused".into()));
-        let shown = |replicas: &[Replica]| states(replicas, &Target::default(), &Screen::default());
+        let shown = |replicas: &[Replica]| states(replicas, &Screen::default());
         assert!(shown(&[standby(), standby()]).contains(NO_LEADER));
         let text = shown(&[standby(), unknown()]);
         assert!(

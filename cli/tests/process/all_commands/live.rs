@@ -455,10 +455,10 @@ fn status_shows_the_state_that_the_operator_reports() {
     drop(stream);
     let (out, err, code) = result(&child.wait_with_output().expect("ends"));
     assert_eq!((err.as_str(), code), ("", Some(2)));
-    let (before, rest) = out.split_once("until=").expect("a time");
+    let (before, rest) = out.split_once("until: \"").expect("a time");
     let (_, after) = rest.split_once('Z').expect("a time");
     golden(
         "status.txt",
-        format!("{before}until=TIME{after}").replace(&address, "ADDRESS"),
+        format!("{before}until: \"TIME{after}").replace(&address, "ADDRESS"),
     );
 }

@@ -96,7 +96,7 @@ fn the_remedy_for_leaks_counts_in_the_mode_and_the_circuit_breaker() {
     for (mode, blocks, fix) in [
         ("audit", 1, Some("ipamctl release")),
         ("enforce", 1, None),
-        ("enforce", 15, Some("helm upgrade")),
+        ("enforce", 15, Some("allow: {upTo")),
     ] {
         let config = config(&format!("mode: {mode}"));
         let file = dump(&leaky(blocks).0);
@@ -106,7 +106,7 @@ fn the_remedy_for_leaks_counts_in_the_mode_and_the_circuit_breaker() {
             None,
         );
         wording.add(&text);
-        for command in ["ipamctl release", "helm upgrade"] {
+        for command in ["ipamctl release", "allow: {upTo"] {
             assert_eq!(text.contains(command), fix == Some(command), "{text}");
         }
     }

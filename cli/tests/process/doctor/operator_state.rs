@@ -258,7 +258,7 @@ async fn the_waiting_pods_of_the_operator_are_a_part_of_the_shortage() {
     assert_eq!(found["pool-full"]["examples"], json!(["ops/leader"]));
     operator_is(&lab, "problem", &[]);
     Printed(lab.session(&["doctor"]))
-        .mentions(&["hostNetwork=true"])
+        .mentions(&["hostNetwork: true"])
         .suggests(&["--all-leaked"]);
     Printed(lab.session(&["status"]))
         .suggests(&["ipamctl doctor"])

@@ -435,7 +435,7 @@ fn with_fixed_time(text: &str) -> String {
         Some((time, rest)) if time.as_bytes().get(10) == Some(&b'T') => format!("{TIME}{rest}"),
         _ => word.to_owned(),
     });
-    let until = |time| format!("until={time}");
+    let until = |time| format!("until: \"{time}");
     let fixed: String = fixed.collect();
     fixed.replace(&until(TIME), &until(HOUR_LATER))
 }
@@ -487,12 +487,32 @@ async fn operator_in_each_situation(example: &Example) -> String {
     made
 }
 
+/// Runs the searches of the log whose output the runbooks omit. Each must find a line.
+async fn search_logs(example: &Example) {
+    let text = std::fs::read_to_string(repo("docs/runbooks.md")).expect("found");
+    let mut count = 0;
+    for section in text.split("\n## ") {
+        let alert = section.lines().next().expect("a heading");
+        let searches = section
+            .lines()
+            .filter(|line| line.starts_with("kubectl ") && line.contains("| grep "));
+        for command in searches {
+            example.start_operator(alert).await;
+            example.run(command);
+            example.stop_operator(alert).await;
+            count += 1;
+        }
+    }
+    assert!(count >= 3, "{count}");
+}
+
 // While the test waits for a command, a worker runs the kubelets.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "needs tests/tools"]
 async fn documents_show_what_their_commands_print() {
     let example = Example::start().await;
     let situations = operator_in_each_situation(&example).await;
+    search_logs(&example).await;
     let mut made = vec![("cli/tests/golden/live/alerts.txt", situations)];
     for path in ["docs/runbooks.md", "docs/ipamctl.md"] {
         made.push((path, with_current_output(&example, path).await));

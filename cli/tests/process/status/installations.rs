@@ -2,7 +2,7 @@
 
 use ipam::{Clock as _, SystemClock};
 use ipam_objects::ApiGroup;
-use ipam_tests::control_plane::{create, create_namespace, get, helm};
+use ipam_tests::control_plane::{create, create_namespace, get};
 use serde_json::{Value, json};
 
 use crate::support::kubelet;
@@ -91,36 +91,19 @@ async fn a_first_day_with_a_finished_replica_is_normal() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "needs tests/tools"]
-async fn the_printed_permit_reaches_the_examined_cluster_and_release() {
+async fn the_printed_permit_keeps_the_other_settings_of_the_values_file() {
     let lab = installed(|_| Some(braked())).await;
-    let text = std::fs::read_to_string(&lab.kubeconfig).expect("readable");
-    let mut config: Value = yaml_serde::from_str(&text).expect("YAML");
-    let context = std::mem::replace(&mut config["current-context"], "another".into());
-    let path = lab.plane.file("two-clusters").display().to_string();
-    std::fs::write(&path, config.to_string()).expect("written");
-    let context = context.as_str().expect("a name");
+    let (text, _) = ipamctl(&lab, &["status"]);
+    let permit = text.lines().last().expect("a line").trim();
+    let values = format!("config:\n  mode: enforce\n  brake:\n    minAddresses: 7\n    {permit}\n");
+    let path = lab.plane.file("values.yaml").display().to_string();
+    std::fs::write(&path, values).expect("written");
+    lab.plane
+        .helm(&["upgrade", "net", CHART, "-n", "ops", "-f", &path]);
 
-    let (text, _, _) = run(&["status", "--kubeconfig", &path, "--context", context]);
-    let command = text.lines().find_map(|line| line.strip_prefix("  helm "));
-    let command = command.expect("a command").replace("CHART", CHART);
-    assert!(command.contains(&path), "{command}");
-    helm(&Vec::from_iter(command.split(' '))).expect("Helm succeeds");
     let map = read(&lab, "/api/v1/namespaces/ops/configmaps/net-ipam-operator").await;
-    assert!(map["data"].to_string().contains("upTo: 246"), "{map}");
-
-    // After `helm template`, there is no release. Nor is one of another namespace ever named.
-    for namespace in [Value::Null, "other".into()] {
-        let annotations = json!({"meta.helm.sh/release-namespace": namespace});
-        lab.patch(
-            DEPLOYMENT,
-            json!({"metadata": {"annotations": annotations}}),
-        )
-        .await;
-        let (text, _) = ipamctl(&lab, &["status"]);
-        assert!(
-            text.contains("upTo=246,") && !text.contains("helm"),
-            "{text}"
-        );
+    for setting in ["upTo: 246", "minAddresses: 7", "mode: enforce"] {
+        assert!(map["data"].to_string().contains(setting), "{map}");
     }
 }
 

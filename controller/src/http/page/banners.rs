@@ -1,12 +1,12 @@
 //! Banners above the content of a page: how to read the page, and what needs attention.
 
 use ipam_diagnosis::Condition;
-use ipam_inspect::brake::{PROPOSAL, proposed_values};
+use ipam_inspect::brake::{PROPOSAL, proposed_permit};
 use ipam_metrics::RUNBOOKS;
 use ipam_objects::text::quoted;
 use maud::{Markup, html};
 
-use super::verdict::sentence;
+use super::verdict::{sentence, with_code};
 use crate::observe::conditions::ConditionType;
 use crate::observe::snapshot::StateSnapshot;
 use crate::observe::status::PassSummary;
@@ -29,10 +29,18 @@ pub(super) fn notes(report: &PassSummary) -> Markup {
 }
 
 /// Renders what is not normal about the operator. `state` is `None` if the main loop was not asked.
-pub(super) fn alerts(state: Option<&StateSnapshot<'_>>, report: &PassSummary) -> Markup {
+/// The circuit breaker is omitted if the page already `shows_permit`, which comes with its numbers.
+pub(super) fn alerts(
+    state: Option<&StateSnapshot<'_>>,
+    report: &PassSummary,
+    shows_permit: bool,
+) -> Markup {
     let is_audit_mode = report.mode == Some(Mode::Audit);
-    let bad = report.conditions.bad();
-    let bad = bad.filter(|(kind, _)| !Condition::is_expected(kind.as_str(), is_audit_mode));
+    let bad = report
+        .conditions
+        .bad()
+        .filter(|(kind, _)| !(shows_permit && *kind == ConditionType::BrakeEngaged))
+        .filter(|(kind, _)| !Condition::is_expected(kind.as_str(), is_audit_mode));
     html! {
         @if let Some(why) = &report.unready { div.alert role="alert" {
             "The operator is not ready and is not releasing anything. " (sentence(why)) } }
@@ -59,8 +67,8 @@ fn brake(state: Option<&StateSnapshot<'_>>, report: &PassSummary) -> Markup {
         @if let Some(state) = state { ul { @for ((pool, reason), n) in state.braked() { li {
             (n) " in pool " (pool) ": " (reason) } } } }
         "Check a few of the " a href="/leaks" { "leaks" } ". If the addresses really are leaked, "
-        "permit their release " (PROPOSAL) " (" (runbook(RUNBOOKS, "ipamreleasesbraked")) "):"
-        @if let Some((due, now)) = due.zip(now) { pre { (proposed_values(due, now)) } }
+        "permit their release. " (with_code(PROPOSAL)) " (" (runbook(RUNBOOKS, "ipamreleasesbraked")) "):"
+        @if let Some((due, now)) = due.zip(now) { pre { (proposed_permit(due, now)) } }
     }
 }
 
@@ -104,13 +112,13 @@ mod tests {
         };
         let engaged = ConditionType::BrakeEngaged;
         report.conditions.set(engaged, true, "", Time::UNIX_EPOCH);
-        let html = notes(&report).into_string() + &alerts(None, &report).into_string();
+        let html = notes(&report).into_string() + &alerts(None, &report, false).into_string();
         for part in [
             "This is a simulation",
             "Note: this is a Canal cluster.",
             "port-forward pod/ipam-0 8080",
             "#ipamreleasesbraked",
-            "<pre>config.brake.allow.upTo=12,config.brake.allow.until=1970-01-01T01:00:00Z",
+            "<pre>allow: {upTo: 12, until: &quot;1970-01-01T01:00:00Z",
         ] {
             assert!(html.contains(part), "{part}: {html}");
         }

@@ -29,6 +29,8 @@ pub(super) struct Frame<'a> {
     pub reload_url: &'a str,
     /// What comes before the alerts and the content.
     pub lead: Option<&'a Markup>,
+    /// Whether `lead` shows the permit for the circuit breaker.
+    pub shows_permit: bool,
 }
 
 /// Renders a complete page. `state` is `None` if the main loop was not asked.
@@ -44,6 +46,7 @@ pub(super) fn frame(
         search_text,
         reload_url,
         lead,
+        shows_permit,
     } = *page;
     let menu = PageKind::ALL
         .into_iter()
@@ -84,7 +87,7 @@ pub(super) fn frame(
                 main {
                     (notes(report))
                     @if let Some(lead) = lead { (lead) }
-                    (alerts(state, report))
+                    (alerts(state, report, shows_permit))
                     (content)
                 }
                 footer {

@@ -14,6 +14,7 @@ fn page(path: &str, title: &str, report: &PassSummary, content: &Markup) -> Stri
         search_text: None,
         reload_url: path,
         lead: None,
+        shows_permit: false,
     };
     frame(&page, None, report, content)
 }

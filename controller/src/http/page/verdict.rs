@@ -60,6 +60,13 @@ pub(super) fn verdict(
     }
 }
 
+/// Returns whether the problem that [`verdict`] shows unfolded has a permit, the only step with YAML.
+pub(super) fn shows_permit(diagnosis: &Diagnosis) -> bool {
+    diagnosis.problems.first().is_some_and(|worst| {
+        worst.needs_person && worst.steps.iter().any(|step| step.yaml.is_some())
+    })
+}
+
 /// Renders the line of an area. Its mark says in a word what its colour does.
 fn area(line: &Line) -> Markup {
     html! {
@@ -105,6 +112,7 @@ fn step(step: &Step, target: &Target) -> Markup {
             }
             pre { (command.line(target)) }
         }
+        @if let Some(yaml) = &step.yaml { pre { (yaml) } }
     }
 }
 

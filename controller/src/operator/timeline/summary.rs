@@ -3,6 +3,7 @@
 use ipam_accounting::VerdictKind;
 use ipam_accounting::plural::quantity;
 use ipam_accounting::schedule::LeakState;
+use ipam_inspect::brake::with_past_releases;
 use ipam_inspect::release_rules::AnyLeakState;
 
 use super::text::steps;
@@ -120,17 +121,18 @@ fn breaker(hold: &BreakerHold, document: &Document) -> Vec<String> {
         Mode::Enforce => "The circuit breaker holds",
         Mode::Audit => "In enforce mode, the circuit breaker would hold",
     };
+    let total = format!(
+        "{} of {} pod and VM addresses would be released, which exceeds brake.maxShare ({})",
+        hold.held + hold.released,
+        hold.total + hold.released,
+        hold.limit
+    );
     let mut lines = vec![
         format!(
             "{subject} back {}.",
             quantity(hold.held, "release", "releases")
         ),
-        format!(
-            "{} of {} pod and VM addresses would be released, which exceeds brake.maxShare ({}).",
-            hold.held + hold.released,
-            hold.total + hold.released,
-            hold.limit
-        ),
+        with_past_releases(total, hold.released) + ".",
         "To simulate without the circuit breaker, use --brake-max-share 1".into(),
         "In the cluster that the file came from, these releases need manual action:".into(),
     ];

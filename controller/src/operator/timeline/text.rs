@@ -105,6 +105,9 @@ pub(super) fn steps(steps: &[Step], target: &Target, indent: &str) -> Vec<String
         if let Some(command) = &step.command {
             lines.push(format!("{indent}  {}", command.line(target)));
         }
+        if let Some(yaml) = &step.yaml {
+            lines.push(format!("{indent}  {yaml}"));
+        }
     }
     lines
 }

@@ -11,7 +11,7 @@ use ipam_tests::browser::browse;
 use ipam_tests::control_plane::tool;
 use ipam_tests::generated::now;
 
-use super::{links, overview_after, page, start_on_example};
+use super::{links, page, page_after, start_on_example};
 
 /// A page with three violations everywhere, one only in dark mode, and two only on narrow screens.
 const FLAWED: &str = r#"<!DOCTYPE html>
@@ -62,8 +62,8 @@ fn pages(admin: &str) -> Vec<(String, String)> {
     pages
 }
 
-/// Returns the overview of an operator that needs attention, with all kinds of banners.
-fn page_with_banners() -> String {
+/// Returns a page of an operator that needs attention, with all kinds of banners.
+fn page_with_banners(kind: PageKind) -> String {
     let mut conditions = Conditions::default();
     let message = "1 of 1 addresses are due for release";
     conditions.set(ConditionType::BrakeEngaged, true, message, now());
@@ -79,12 +79,20 @@ fn page_with_banners() -> String {
     };
     let script = "brake 0.1 1 1h\nnode a\npool p 10.0.0.0/24\n\
                   block 10.0.0.0/29 a .0=g:ns/gone@a\nstep\nwait 15m\nexpect nothing";
-    let page = overview_after(script, &report);
+    page_after(kind, script, &report)
+}
+
+#[test]
+fn each_page_shows_the_permit_once() {
+    let overview = page_with_banners(PageKind::Overview);
+    let leaks = page_with_banners(PageKind::Leaks);
     assert!(
-        page.contains("1 in pool p: its pod does not exist"),
-        "{page}"
+        leaks.contains("1 in pool p: its pod does not exist"),
+        "{leaks}"
     );
-    page
+    for page in [overview, leaks] {
+        assert_eq!(page.matches("<pre>allow: ").count(), 1, "{page}");
+    }
 }
 
 /// Returns the violations on each page, one per line.
@@ -128,7 +136,8 @@ fn pages_have_no_accessibility_violations() {
             .any(|(name, _)| name.split('?').next() == Some(path));
         assert!(found, "{path} is not checked");
     }
-    pages.push(("banners".into(), page_with_banners()));
+    pages.push(("banners".into(), page_with_banners(PageKind::Overview)));
+    pages.push(("circuit breaker".into(), page_with_banners(PageKind::Leaks)));
     pages.push(("flawed".into(), FLAWED.into()));
 
     let (flawed, found): (Vec<_>, Vec<_>) = violations(&pages)

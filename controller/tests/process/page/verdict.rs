@@ -92,10 +92,7 @@ fn leaks_need_a_person_only_if_the_operator_keeps_them() {
     assert_has(&enforcing, &["verdict healthy"]);
     let release = "<pre>ipamctl release --all-leaked</pre>";
     let mut verdicts = vec![enforcing];
-    for (setting, command) in [
-        ("mode audit", release),
-        ("brake 0.1 1 1h", "<pre>helm upgrade "),
-    ] {
+    for (setting, command) in [("mode audit", release), ("brake 0.1 1 1h", "<pre>allow: ")] {
         let kept = verdict_after(&format!("{setting}\n{leak}\naudit"));
         assert_has(&kept, &["verdict unhealthy", command]);
         verdicts.push(kept);

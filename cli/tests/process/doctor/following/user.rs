@@ -73,9 +73,6 @@ impl User {
             let is_command = commands.iter().any(|command| command.contains(line));
             assert!(is_command, "the line is too long: {line}");
         }
-        // This user cannot wait for a permit, and takes the step after it. `status::installations`
-        // runs the permit's command.
-        commands.retain(|command| !command.contains("config.brake.allow"));
         for command in commands {
             let mut words = command.split_whitespace();
             let skips_a_check = words.any(|word| ["--yes", "-y", "--force"].contains(&word));

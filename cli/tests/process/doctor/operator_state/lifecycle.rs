@@ -138,8 +138,10 @@ async fn a_full_pool_gets_the_permit_first_while_the_circuit_breaker_is_engaged(
     let port = kubelet::start("ops/leader", "/status", status.to_string()).await;
     use_kubelet(&lab, port).await;
     let steps = &problems(&lab)["pool-full"]["steps"];
-    let permit = "config.brake.allow.upTo=10,";
+    let permit = "allow: {upTo: 10,";
     assert!(steps[0].to_string().contains(permit), "{steps:#}");
+    let condition = cluster::text(&steps[0]["makeSure"]);
+    assert!(condition.contains("already released 129 "), "{condition}");
     let release = cluster::text(&steps[1]["command"]);
     assert!(release.starts_with("ipamctl release"), "{steps:#}");
 

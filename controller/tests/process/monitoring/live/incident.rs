@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use ipam::model::BlockKind;
 use ipam::{Clock as _, Freshness, SystemClock, Table};
 use ipam_client::KubeStore;
-use ipam_inspect::brake::proposed_values;
+use ipam_inspect::brake::proposed_permit;
 use ipam_monitoring::dashboards;
 use ipam_tests::control_plane::replace;
 
@@ -188,8 +188,10 @@ async fn alerts_and_tiles_follow_the_cluster() {
     eventually("the first leader is forgotten", vec![], bridged).await;
     assert_eq!(prometheus.firing(), before, "no alert has begun anew");
 
-    let permit = proposed_values(state.leaks.into(), SystemClock.now());
-    installed.upgrade(&["--set", GRACE, "--set", &permit]);
+    let permit = proposed_permit(state.leaks.into(), SystemClock.now());
+    let values = tempfile::NamedTempFile::new().expect("a file");
+    std::fs::write(&values, format!("config:\n  brake:\n    {permit}\n")).expect("written");
+    installed.upgrade(&["--set", GRACE, "-f", values.path().to_str().expect("text")]);
     installed.mount().await;
     state.leaks = 0;
     state.breaker = "clear (green)";
