@@ -1,4 +1,5 @@
 # Values for the Helm chart. Keep your copy in version control, and pass it to every upgrade.
+# Write each key only once: a second "config" or "brake" silently replaces the first.
 image:
   # The registry to which you pushed the image.
   registry: REGISTRY
@@ -10,3 +11,24 @@ config:
   gc:
     # How long an address must stay leaked. Choose a period no shorter than Calico's.
     leakGracePeriod: 15m
+
+  # Pause all releases and repairs.
+  # paused: true
+
+  # Permit a mass release. This permit has expired; ipamctl status prints a current one.
+  # brake:
+  #   allow: {upTo: 812, until: "2020-01-01T00:00:00Z"}
+
+  # Never release the addresses of these namespaces.
+  # optOut:
+  #   namespaces: [shop]
+
+# Monitor the operator with kube-prometheus-stack. The label is the name of its Helm release.
+# serviceMonitor:
+#   enabled: true
+#   additionalLabels: {release: kube-prometheus-stack}
+# prometheusRule:
+#   enabled: true
+#   additionalLabels: {release: kube-prometheus-stack}
+# grafanaDashboard:
+#   enabled: true

@@ -8,7 +8,7 @@ WARNING: the chart has version {{ .Chart.AppVersion }}, but the image {{ include
 WARNING: config.server.listen is a loopback address, but the kubelet and Prometheus connect to the pod's IP address. The probes will fail unless a sidecar forwards the requests.
 {{- end }}
 {{- if and (gt (int .Values.replicaCount) 1) (not (dig "leaderElection" "enabled" true $config)) }}
-WARNING: with config.leaderElection.enabled=false, all replicas act at the same time, and each replica has its own circuit breaker and rate limit. Set replicaCount=1.
+WARNING: with config.leaderElection.enabled=false, all replicas act at the same time, and each replica has its own circuit breaker and rate limit. Set replicaCount to 1.
 {{- end }}
 {{- range $key := list "namespaces" "nodes" "pools" }}
 {{- range dig "optOut" $key list $config }}
@@ -27,7 +27,7 @@ WARNING: prometheusRule refers to the unknown alert {{ . }}. For the alert names
 {{- end }}
 {{- if and (contains "{{" (toYaml .Values.extraObjects)) (not (include "ipam-operator.literalObjects" .)) }}
 {{- if include "ipam-operator.upgrades251a9ad" . }}
-WARNING: this chart expands Helm templates in extraObjects, but the previous chart did not. To keep the objects exactly as written, set config.compatibility=251a9ad.
+WARNING: this chart expands Helm templates in extraObjects, but the previous chart did not. To keep the objects exactly as written, set config.compatibility to 251a9ad.
 {{- end }}
 {{- end }}
 {{- end }}

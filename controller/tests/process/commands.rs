@@ -14,6 +14,7 @@ mod enforce_query;
 mod incidents;
 mod logs;
 mod takeover;
+mod values_file;
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -34,8 +35,6 @@ const INSTALL: &str =
     "helm upgrade --install ipam-operator charts/ipam-operator -n ipam-operator --create-namespace";
 /// Default of the admin port, which a program of the developer may be using.
 const ADMIN_PORT: &str = "9095";
-/// Start of a call of the shell function that `docs/operations.md` defines for all pages.
-const SET_VALUE: &str = "set_chart_value ";
 
 fn pages() -> Vec<PathBuf> {
     let manual = ipam_tests::files("docs", &["md"]);
@@ -56,25 +55,14 @@ fn blocks(text: &str) -> Vec<String> {
 /// have arguments.
 fn inline_commands(text: &str) -> Vec<String> {
     let prose: String = text.split("\n```").step_by(2).collect();
-    let programs = [
-        "kubectl ",
-        "helm ",
-        "ipamctl ",
-        "ipam-operator ",
-        "curl ",
-        SET_VALUE,
-    ];
+    let programs = ["kubectl ", "helm ", "ipamctl ", "ipam-operator ", "curl "];
     let spans = prose
         .split('`')
         .skip(1)
         .step_by(2)
         .filter(|span| programs.iter().any(|p| span.starts_with(p)));
     spans
-        .filter(|span| {
-            span.split_whitespace().count() > 2
-                || span.starts_with("ipamctl ")
-                || span.starts_with(SET_VALUE)
-        })
+        .filter(|span| span.split_whitespace().count() > 2 || span.starts_with("ipamctl "))
         .map(str::to_owned)
         .collect()
 }
@@ -165,7 +153,6 @@ impl Shell {
                  exec {helm} \"$@\""
             ),
         );
-        shell.script(SET_VALUE.trim(), &incidents::set_value_script());
         // The test of the image builds it.
         shell.script("docker", "[[ $1 == buildx ]]");
         let kubectl = tool("kubectl").display().to_string();

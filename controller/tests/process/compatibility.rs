@@ -178,14 +178,15 @@ async fn programs_succeed_each_release_on_an_api_server() {
 fn every_exception_is_used_and_on_the_upgrade_page() {
     let exceptions = exceptions();
     for e in &exceptions {
-        let page = if matches!(e.reason, Reason::RustSignature) {
-            "tests/compat/old-interfaces.md"
+        let pages: &[&str] = if matches!(e.reason, Reason::RustSignature) {
+            &["tests/compat/old-interfaces.md"]
         } else {
-            "docs/upgrading.md"
+            &["docs/upgrading.md", "tests/compat/old-versions.md"]
         };
         assert!(
-            read(repo(page)).contains(&e.page),
-            "describe this in {page}: {e:?}"
+            pages.iter().any(|page| read(repo(page)).contains(&e.page)),
+            "describe this in {}: {e:?}",
+            pages[0]
         );
         let allowed = match e.reason {
             Reason::CorrectedResult => true,

@@ -17,6 +17,7 @@ use super::objects::{Objects, changes, collection, objects};
 use super::repo;
 
 mod derived;
+mod example;
 mod monitors;
 mod spellings;
 mod table;
@@ -302,7 +303,10 @@ fn doubtful_values_are_accepted_with_a_warning() {
         ("config.server.listen=127.0.0.1:9094", "a loopback address"),
         ("config.server.listen=[::1]:9094", "a loopback address"),
         ("image.tag=0.1.0-6dc34e5a", "a different version"),
-        ("config.leaderElection.enabled=false", "Set replicaCount=1"),
+        (
+            "config.leaderElection.enabled=false",
+            "Set replicaCount to 1",
+        ),
         (
             "PR,prometheusRule.disabled={IPAMPoolFull,IPAMPoolFul}",
             "the unknown alert IPAMPoolFul.",

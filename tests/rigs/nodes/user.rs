@@ -41,9 +41,14 @@ pub fn readme_install(options: &str) -> String {
 }
 
 /// Returns the command on a page that applies the values file.
-fn documented_upgrade(page: &str) -> String {
+pub fn documented_upgrade(page: &str) -> String {
+    with_tested_chart(&block(page, "helm upgrade "))
+}
+
+/// Replaces the chart in commands of the manual.
+pub fn with_tested_chart(commands: &str) -> String {
     let chart = format!("'{}'", repo(&chart()).display());
-    block(page, "helm upgrade ").replace("charts/ipam-operator", &chart)
+    commands.replace("charts/ipam-operator", &chart)
 }
 
 /// Returns whether a text contains the kind of an address conflict.
@@ -66,10 +71,8 @@ impl Cluster {
         // The file must also have the values that a scenario has passed as options.
         let save = block("docs/upgrading.md", "helm get values ");
         self.terminal.run(&save).await;
-        let edit = "sed -i 's/mode: audit/mode: enforce/' values.yaml";
-        self.terminal.run(edit).await;
-        let upgrade = documented_upgrade("docs/migration.md");
-        self.terminal.run(&upgrade).await;
+        self.edit_values("s/mode: audit/mode: enforce/").await;
+        self.apply_values().await;
         self.until_in_mode("enforce").await;
     }
 
@@ -80,11 +83,18 @@ impl Cluster {
         until(&format!("the leader is in {mode} mode"), has_read).await;
     }
 
-    /// Changes a value with the function of the manual.
-    pub async fn set_chart_value(&self, value: &str) {
-        let function = block("docs/operations.md", "set_chart_value()");
-        let script = format!("{function}\nset_chart_value {value}");
-        self.terminal.run(&script).await;
+    /// Edits the values file with a script for `sed`.
+    pub async fn edit_values(&self, script: &str) {
+        self.terminal
+            .run(&format!("sed -i '{script}' values.yaml"))
+            .await;
+    }
+
+    /// Applies the values file as the manual says.
+    pub async fn apply_values(&self) {
+        self.terminal
+            .run(&documented_upgrade("docs/migration.md"))
+            .await;
     }
 
     /// Waits until all pods of the operator are of its latest revision, and ready.

@@ -27,8 +27,8 @@ fn notes_promise_releases_only_if_the_operator_makes_them() {
     let promise = "releases leaked IP addresses.";
     assert!(notes("config.mode=enforce,config.paused=no").contains(promise));
     for (values, hint) in [
-        ("config.paused=true", "remove config.paused"),
-        ("config.paused=yes", "remove config.paused"),
+        ("config.paused=true", "To resume, remove"),
+        ("config.paused=yes", "To resume, remove"),
         ("replicaCount=0", "set replicaCount to 2"),
         ("config.gc.leakGracePeriod=0s", "only on deleted nodes"),
     ] {

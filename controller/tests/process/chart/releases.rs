@@ -39,7 +39,7 @@ pub(super) fn released_chart(release: &str) -> String {
     format!("{RELEASES}/{release}/chart.tgz")
 }
 
-/// Returns the flags that docs/upgrading.md prescribes for users of a release.
+/// Returns the flags that tests/compat/old-versions.md prescribes for users of a release.
 fn setting(release: &str) -> &'static [&'static str] {
     match release {
         "251a9ad" => &["--set", "config.compatibility=251a9ad"],
@@ -440,7 +440,7 @@ async fn upgrade_from_251a9ad_warns_about_expanded_extra_objects() {
         "data": { "legend": "pool {{ .ippool }}" } }]);
     let values = ["--set-json", &format!("extraObjects={object}")];
     let installation = Installation::new(&plane, "ops", &released_chart("251a9ad"), &values);
-    let advice = "To keep the objects exactly as written, set config.compatibility=251a9ad";
+    let advice = "To keep the objects exactly as written, set config.compatibility to 251a9ad";
     let dry_run = [&["--reuse-values", "--dry-run=server"], setting("251a9ad")].concat();
     assert!(!installation.upgrade(CHART, &dry_run).contains(advice));
     assert!(installation.upgrade(CHART, &values).contains(advice));

@@ -1,14 +1,15 @@
 //! Follows the manual's stop and start under another name, in a namespace with other Leases.
 
 use super::Shell;
-use super::incidents::{OPERATIONS, blocks_below, output, set_value_script};
+use super::incidents::{OPERATIONS, blocks_below, output};
+use super::values_file::{apply_command, edit, permit, write};
 
 /// Makes the changes that the manual asks of a reader with the release `net` in `kube-system`.
 fn with_our_names(block: &str) -> String {
     block
         .replace("ns=ipam-operator", "ns=kube-system")
         .replace("name=ipam-operator", "name=net-ipam-operator")
-        .replace("release=ipam-operator", "release=net")
+        .replace("--install ipam-operator", "--install net")
         .replace("template ipam-operator", "template net")
         .replace("-n ipam-operator", "-n kube-system")
 }
@@ -48,10 +49,9 @@ fn releases(shell: &Shell) -> bool {
 }
 
 pub(super) fn follow_under_another_name(shell: &Shell) {
-    shell.script("set_chart_value", &with_our_names(&set_value_script()));
     shell.leave_a_lease("kube-system");
     stop_start_pause_and_permit_work_without_a_helm_release(shell);
-    after_the_start_no_upgrade_or_its_rollback_brings_the_stop_back(shell);
+    a_stop_lasts_until_the_documented_start(shell);
     output(shell, "kubectl -n kube-system delete lease ipam-operator");
 }
 
@@ -78,33 +78,38 @@ fn stop_start_pause_and_permit_work_without_a_helm_release(shell: &Shell) {
     let tight = "config.brake.minAddresses=1,config.brake.maxShare=1%";
     apply(tight);
     assert!(!releases(shell));
-    let permit = &blocks_below(OPERATIONS, "Permit a mass release")[0];
-    apply(&permit.replace("set_chart_value ", &format!("{tight},")));
+    write(shell, &format!("config:\n{}", permit()));
+    apply(tight);
     assert!(releases(shell));
 
-    let errors = shell.run(permit).stderr;
-    assert_eq!(
-        String::from_utf8_lossy(&errors),
-        "Error: release: not found\n"
-    );
     let remove = &blocks_below("docs/install.md", "Remove the operator")[1];
     output(shell, &with_our_names(remove));
 }
 
-fn after_the_start_no_upgrade_or_its_rollback_brings_the_stop_back(shell: &Shell) {
+fn a_stop_lasts_until_the_documented_start(shell: &Shell) {
     let [stop, withdraw, start] = steps();
+    let apply = with_our_names(&apply_command());
     // Helm 3 applies on the client.
     for server_side in [true, false] {
-        let install = "helm install net charts/ipam-operator -n kube-system";
-        output(shell, &format!("{install} --server-side={server_side}"));
-        output(shell, &stop);
-        output(shell, "set_chart_value config.mode=enforce,replicaCount=0");
-        output(shell, &withdraw);
-        assert_state(shell, "0", "no");
+        write(shell, "replicaCount: 2\nconfig: {mode: enforce}");
+        output(shell, &format!("{apply} --server-side={server_side}"));
+        // The stop's last command waits ten seconds, so this first stop omits it.
+        output(shell, stop.rsplit_once('\n').expect("several lines").0);
         output(shell, &start);
         assert_state(shell, "2", "yes");
-        output(shell, "set_chart_value config.mode=audit");
-        output(shell, "helm rollback net -n kube-system");
+
+        output(shell, &stop);
+        edit(shell, "replicaCount: 2", "replicaCount: 0");
+        output(shell, &withdraw);
+        edit(shell, "enforce", "audit");
+        output(shell, &apply);
+        assert_state(shell, "0", "no");
+        edit(shell, "replicaCount: 0", "replicaCount: 2");
+        output(shell, &start);
+        assert_state(shell, "2", "no");
+
+        edit(shell, "audit", "enforce");
+        output(shell, &apply);
         assert_state(shell, "2", "yes");
         output(shell, "helm uninstall net -n kube-system");
     }

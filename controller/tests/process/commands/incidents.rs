@@ -10,7 +10,8 @@ use ipam_monitoring::rules::ALERTS;
 use ipam_objects::ApiGroup;
 use ipam_tests::control_plane::ControlPlane;
 
-use super::{SET_VALUE, Shell, blocks, emergencies, repo, start_cluster};
+use super::values_file::{add_to_config, apply, edit, pause, write};
+use super::{Shell, blocks, emergencies, repo, start_cluster};
 
 pub(super) const OPERATIONS: &str = "docs/operations.md";
 pub(super) const RUNBOOKS: &str = "docs/runbooks.md";
@@ -20,18 +21,20 @@ const LEAKED: &str = "10.48.7.10";
 /// The IPv4 address of the running pod `shop/web-00`, which the runbook uses as its example.
 const IN_USE: &str = "10.48.46.128";
 
-/// Returns the shell code blocks below a heading of the second level.
-pub(super) fn blocks_below(page: &str, heading: &str) -> Vec<String> {
+/// Returns the text below a heading of the second level.
+pub(super) fn section(page: &str, heading: &str) -> String {
     let text = std::fs::read_to_string(repo(page)).expect("found");
-    let mut sections = text.split("\n## ");
-    let section = sections.find(|section| section.lines().next() == Some(heading));
-    blocks(section.unwrap_or_else(|| panic!("{page} has no section {heading}")))
+    let found = text
+        .split("\n## ")
+        .find(|section| section.lines().next() == Some(heading));
+    found
+        .unwrap_or_else(|| panic!("{page} has no section {heading}"))
+        .to_owned()
 }
 
-/// Returns a script that defines the manual's function `set_chart_value`, and calls it.
-pub(super) fn set_value_script() -> String {
-    let definition = &blocks_below(OPERATIONS, "Changing one setting")[1];
-    format!("{definition}\n{SET_VALUE}\"$@\"")
+/// Returns the shell code blocks of a [`section`].
+pub(super) fn blocks_below(page: &str, heading: &str) -> Vec<String> {
+    blocks(&section(page, heading))
 }
 
 /// Runs a script that must succeed, and returns its standard output.
@@ -62,62 +65,26 @@ fn manifest(shell: &Shell) -> String {
     output(shell, "helm get manifest ipam-operator -n ipam-operator")
 }
 
-/// Installs a chart of another version than that of the repository, with the dashboards from its
-/// folder `files`, and moves the repository's chart out of reach.
-fn install_and_remove_the_clone(shell: &Shell) {
-    let script = "
-        helm package charts/ipam-operator --version 0.0.7 --app-version 0.0.7
-        echo 'config: {mode: enforce}' > values.yaml
-        helm install ipam-operator ipam-operator-0.0.7.tgz -n ipam-operator --create-namespace \
-            -f values.yaml --set grafanaDashboard.enabled=true
-        rm ipam-operator-0.0.7.tgz
-        mv charts elsewhere";
-    output(shell, script);
-}
-
-fn pause_ends_releases_and_keeps_the_installed_chart(shell: &Shell) {
-    let [pause, resume] = &blocks_below(OPERATIONS, "Pausing the operator")[..] else {
-        panic!("one block pauses, and one ends the pause");
-    };
-    let upgrade = "helm upgrade ipam-operator elsewhere/ipam-operator -n ipam-operator";
-    install_and_remove_the_clone(shell);
+fn pause_ends_releases_and_changes_nothing_else(shell: &Shell) {
+    write(shell, "config:\n  mode: enforce\n");
+    output(shell, &format!("{} -f values.yaml", super::INSTALL));
     let installed = manifest(shell);
     let leaks = released_by_operator(shell);
     let nothing = BTreeSet::new();
     assert!(leaks.contains(LEAKED), "{leaks:?}");
     assert!(!leaks.contains(IN_USE), "{leaks:?}");
 
-    output(shell, pause);
+    add_to_config(shell, &pause());
+    apply(shell);
     assert_eq!(released_by_operator(shell), nothing);
     // Image, permissions and the template of the pods are unchanged, so nothing restarts.
     assert_eq!(manifest(shell).replace("    paused: true\n", ""), installed);
 
-    output(shell, resume);
+    edit(shell, &pause(), "");
+    apply(shell);
     assert_eq!(released_by_operator(shell), leaks);
-
-    output(shell, "helm rollback ipam-operator -n ipam-operator");
-    assert_eq!(released_by_operator(shell), nothing);
-
-    output(shell, "set_chart_value config.gc.leakGracePeriod=30m");
-    assert_eq!(released_by_operator(shell), nothing);
-
-    output(shell, &format!("{upgrade} --reuse-values"));
-    assert_eq!(released_by_operator(shell), nothing);
-
-    // The manual warns of this.
-    output(shell, &format!("{upgrade} -f values.yaml"));
-    assert_eq!(released_by_operator(shell), leaks);
-
-    output(
-        shell,
-        "kubectl -n ipam-operator scale deploy/ipam-operator --replicas=0",
-    );
-    output(shell, "set_chart_value config.mode=audit");
-    assert_eq!(replicas(shell), "0");
-    assert_eq!(released_by_operator(shell), nothing);
 
     output(shell, "helm uninstall ipam-operator -n ipam-operator");
-    assert!(!shell.run(pause).status.success());
 }
 
 fn replicas(shell: &Shell) -> String {
@@ -185,6 +152,6 @@ async fn runbook_finds_and_protects_a_wrongly_released_address(plane: &ControlPl
 async fn emergency_procedures_have_their_documented_effects() {
     let plane = start_cluster(ApiGroup::V3, "examples/leaky-cluster.v3.yaml").await;
     emergencies::follow_under_another_name(&Shell::new(&plane));
-    pause_ends_releases_and_keeps_the_installed_chart(&Shell::new(&plane));
+    pause_ends_releases_and_changes_nothing_else(&Shell::new(&plane));
     runbook_finds_and_protects_a_wrongly_released_address(&plane).await;
 }

@@ -1,9 +1,12 @@
 //! Follows the manual from the installation to the removal, with one values file. After each step,
 //! an operator starts with the installed ConfigMap and reports its effective configuration.
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
-use super::incidents::{OPERATIONS, blocks_below, output};
+use super::incidents::{blocks_below, output};
+use super::values_file::{
+    add_to_config, apply, apply_command, documented_lines, edit, pause, permit,
+};
 use super::{Shell, repo};
 use crate::chart::until;
 use crate::{Running, get, operator};
@@ -19,6 +22,8 @@ struct Effective {
     image: String,
     mode: String,
     grace_period: String,
+    is_paused: bool,
+    excluded_namespaces: Value,
     has_permit: bool,
     calico_collects: bool,
 }
@@ -60,6 +65,8 @@ async fn effective(shell: &Shell) -> Effective {
         image: text(&objects["items"][1]["spec"]["template"]["spec"]["containers"][0]["image"]),
         mode: text(value("mode")),
         grace_period: text(value("gc.leakGracePeriod")),
+        is_paused: value("paused").as_bool().expect("a boolean"),
+        excluded_namespaces: value("optOut.namespaces").clone(),
         has_permit: !value("brake.allow").is_null(),
         calico_collects: collector.expect("a condition")["status"] == "True",
     }
@@ -72,12 +79,94 @@ fn follow(shell: &Shell, page: &str, heading: &str) -> String {
     blocks.iter().map(|block| output(shell, block)).collect()
 }
 
-/// Changes one line of the values file.
-fn edit(shell: &Shell, old: &str, new: &str) {
-    let file = shell.folder.path().join("values.yaml");
-    let values = std::fs::read_to_string(&file).expect("found");
-    assert_eq!(values.matches(old).count(), 1, "{old} in {values}");
-    std::fs::write(file, values.replace(old, new)).expect("written");
+/// Replaces the clone's chart with that of a recorded version.
+fn check_out_old_version(shell: &Shell) {
+    let chart = repo("tests/compat/releases/08f7333/chart.tgz");
+    output(
+        shell,
+        &format!(
+            "mv charts new-charts; mkdir charts; tar -xzf '{}' -C charts",
+            chart.display()
+        ),
+    );
+}
+
+async fn upgrade_pause_and_roll_back(shell: &Shell, expected: &mut Effective) {
+    let old_image = expected.image.clone();
+    edit(shell, "tag: first", "tag: second");
+    let opt_outs = documented_lines("docs/configuration.md", "Exclude addresses from releases");
+    add_to_config(shell, &opt_outs);
+    follow(shell, UPGRADING, "Upgrade the operator");
+    expected.image = "images.invalid/ipam-operator:second".into();
+    expected.excluded_namespaces = json!(["shop"]);
+    assert_eq!(effective(shell).await, *expected, "upgraded");
+
+    add_to_config(shell, &pause());
+    apply(shell);
+    expected.is_paused = true;
+    assert_eq!(effective(shell).await, *expected, "paused");
+
+    // The section refers to the upgrade's commands, and has none of its own.
+    assert_eq!(blocks_below(UPGRADING, "Roll back"), [""; 0]);
+    check_out_old_version(shell);
+    edit(shell, "tag: second", "tag: first");
+    follow(shell, UPGRADING, "Upgrade the operator");
+    expected.image = old_image;
+    assert_eq!(effective(shell).await, *expected, "rolled back");
+
+    edit(shell, &pause(), "");
+    apply(shell);
+    expected.is_paused = false;
+    assert_eq!(effective(shell).await, *expected, "resumed");
+    output(shell, "mv charts old-charts; mv new-charts charts");
+}
+
+/// Applies the file, and lets Helm wait for pods, which never start without a kubelet.
+fn apply_until_timeout(shell: &Shell) {
+    let done = shell.run(&format!("{} --wait=watcher --timeout 1s", apply_command()));
+    assert!(!done.status.success(), "{done:?}");
+    let status = output(shell, "helm status ipam-operator -n ipam-operator");
+    assert!(status.contains("STATUS: failed"), "{status}");
+}
+
+async fn pause_and_permit_after_a_timeout(shell: &Shell, expected: &mut Effective) {
+    edit(shell, "tag: first", "tag: missing");
+    edit(shell, "mode: enforce", "mode: audit");
+    edit(shell, "[shop]", "[batch]");
+    apply_until_timeout(shell);
+    expected.image = "images.invalid/ipam-operator:missing".into();
+    expected.mode = "audit".into();
+    expected.excluded_namespaces = json!(["batch"]);
+    assert_eq!(effective(shell).await, *expected, "timed out");
+
+    add_to_config(shell, &pause());
+    apply(shell);
+    expected.is_paused = true;
+    assert_eq!(effective(shell).await, *expected, "paused after a timeout");
+
+    edit(shell, &pause(), "");
+    edit(shell, "mode: audit", "mode: enforce");
+    edit(shell, "[batch]", "[shop]");
+    apply_until_timeout(shell);
+    expected.is_paused = false;
+    expected.mode = "enforce".into();
+    expected.excluded_namespaces = json!(["shop"]);
+    assert_eq!(effective(shell).await, *expected, "timed out again");
+
+    let permit = permit();
+    add_to_config(shell, &permit);
+    apply(shell);
+    expected.has_permit = true;
+    assert_eq!(
+        effective(shell).await,
+        *expected,
+        "permitted after a timeout"
+    );
+
+    edit(shell, permit.lines().last().expect("a line"), "");
+    apply(shell);
+    expected.has_permit = false;
+    assert_eq!(effective(shell).await, *expected, "permit withdrawn");
 }
 
 fn assert_removed(shell: &Shell) {
@@ -98,6 +187,8 @@ pub(super) async fn from_installation_to_removal(shell: &Shell) {
         image: "images.invalid/ipam-operator:first".into(),
         mode: "audit".into(),
         grace_period: GRACE.into(),
+        is_paused: false,
+        excluded_namespaces: json!([]),
         has_permit: false,
         calico_collects: true,
     };
@@ -112,27 +203,14 @@ pub(super) async fn from_installation_to_removal(shell: &Shell) {
     expected.calico_collects = false;
     assert_eq!(effective(shell).await, expected, "taken over");
 
-    edit(shell, "tag: first", "tag: second");
-    follow(shell, UPGRADING, "Upgrade the operator");
-    expected.image = "images.invalid/ipam-operator:second".into();
-    assert_eq!(effective(shell).await, expected, "upgraded");
+    upgrade_pause_and_roll_back(shell, &mut expected).await;
+    pause_and_permit_after_a_timeout(shell, &mut expected).await;
 
-    // Emergency commands need no values file, and the file can be created again afterwards.
     std::fs::remove_file(values).expect("removed");
-    let [permit, withdraw] = &blocks_below(OPERATIONS, "Permit a mass release")[..] else {
-        panic!("one block permits, and one withdraws the permit");
-    };
-    for (block, has_permit) in [(permit, true), (withdraw, false)] {
-        let printed = output(shell, block);
-        let reminder = printed.lines().last().expect("a line");
-        assert!(reminder.contains("values file"), "{printed}");
-        expected.has_permit = has_permit;
-        assert_eq!(effective(shell).await, expected, "{block}");
-    }
     follow(shell, UPGRADING, "Create a values file");
 
     edit(shell, "mode: enforce", "mode: audit");
-    follow(shell, OPERATIONS, "Changing one setting");
+    apply(shell);
     follow(shell, MIGRATION, "Going back");
     expected.mode = "audit".into();
     expected.calico_collects = true;

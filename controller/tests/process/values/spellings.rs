@@ -156,7 +156,7 @@ fn take_batch(rows: &mut Vec<Row>) -> Vec<Row> {
     batch
 }
 
-fn with_file(values: &str) -> Result<Objects, String> {
+pub(super) fn with_file(values: &str) -> Result<Objects, String> {
     let file = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(file.path(), values).expect("written");
     try_template(&["-f", file.path().to_str().expect("text")]).map(|text| objects(&text))

@@ -3,10 +3,10 @@
 use serde_json::json;
 
 use crate::cluster::Cluster;
-use crate::user::{OPERATOR, readme_install};
+use crate::user::{OPERATOR, documented_upgrade, readme_install};
 use crate::workloads::{anywhere, on};
 
-const HOST_NETWORK: &str = "hostNetwork=true";
+const HOST_NETWORK: &str = "hostNetwork: true";
 
 /// Leaks fill the pool. In the README's order, `doctor` makes room, and the chart is installed.
 pub async fn of_leaks(cluster: &Cluster) {
@@ -64,7 +64,8 @@ pub async fn of_pods(cluster: &Cluster) {
     cluster.expect(names_the_way_out, "doctor does not offer hostNetwork");
 
     // As the page on installation says for a Helm that has run into its timeout.
-    let again = readme_install(&format!("--set {HOST_NETWORK}"));
+    cluster.edit_values(&format!("$a {HOST_NETWORK}")).await;
+    let again = documented_upgrade("docs/install.md");
     cluster.terminal.run(&again).await;
     cluster.enforce().await;
 

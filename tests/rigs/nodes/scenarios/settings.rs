@@ -15,7 +15,10 @@ pub async fn take_effect(cluster: &Cluster) {
 
 async fn history_is_switched_on(cluster: &Cluster) {
     let before = cluster.oracle.sandboxes();
-    cluster.set_chart_value("config.log.tenancies=true").await;
+    cluster
+        .edit_values(r"s/^config:/&\n  log: {tenancies: true}/")
+        .await;
+    cluster.apply_values().await;
     cluster.until_rolled_out().await;
     let are_new = cluster.oracle.sandboxes().is_disjoint(&before);
     cluster.expect(are_new, "log.tenancies has not restarted the operator");

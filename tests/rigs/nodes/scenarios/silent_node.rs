@@ -5,7 +5,7 @@ use serde_json::json;
 
 use super::operator_on;
 use crate::cluster::{Cluster, until, within};
-use crate::user::{GRACE, OPERATOR, block};
+use crate::user::{GRACE, OPERATOR, block, with_tested_chart};
 use crate::workloads::{NAMESPACE, anywhere, on};
 
 const OUT_OF_SERVICE: &str = "out-of-service";
@@ -133,9 +133,10 @@ pub async fn leader_stops(cluster: &Cluster) {
     cluster.expect(leader.is_empty(), "the stopped operator has the Lease");
 
     cluster.nodes[1].start_kubelet();
-    let start = ["set_chart_value()", "--replicas=2"]
-        .map(|text| block("docs/operations.md", text))
-        .join("\n");
+    cluster
+        .edit_values("s/^replicaCount:.*/replicaCount: 2/")
+        .await;
+    let start = with_tested_chart(&block("docs/operations.md", "--replicas=2"));
     cluster.terminal.run(&start).await;
     cluster.until_released(&second).await;
     cluster.until_no_leak_is_left(&web).await;

@@ -68,14 +68,18 @@ fn every_state_and_rule_is_documented() {
         read("docs/reference/rules.md"),
     );
     let states = AnyLeakState::all().map(AnyLeakState::as_str);
+    let guide = read("docs/rules.md");
+    for state in states {
+        assert!(guide.contains(&format!("\n| `{state}` |")), "{state}");
+    }
     let nodes = DepartedState::ALL.iter().map(|state| state.as_str());
     let refusals = Refusal::ALL.iter().map(|refusal| refusal.as_str());
     let actions = ActionKind::ALL.iter().map(|action| action.as_str());
     let classes = ErrorClass::ALL.iter().map(|class| class.as_str());
     let results = PassResult::ALL.iter().map(|result| result.as_str());
     let opt_outs = OptOutKind::ALL.iter().map(|kind| kind.as_str());
-    let first = states.chain(nodes).chain(refusals);
-    for name in first
+    for name in nodes
+        .chain(refusals)
         .chain(actions)
         .chain(classes)
         .chain(results)
@@ -92,7 +96,11 @@ fn every_state_and_rule_is_documented() {
 #[test]
 fn every_label_value_in_a_documented_query_exists() {
     // The reasons of reclamations are the names of rules.
-    let pages = ["docs/reference/metrics.md", "docs/reference/rules.md"];
+    let pages = [
+        "docs/reference/metrics.md",
+        "docs/reference/rules.md",
+        "docs/rules.md",
+    ];
     let metrics = pages
         .map(|page| std::fs::read_to_string(repo(page)).expect("found"))
         .concat();
@@ -120,6 +128,18 @@ fn every_label_value_in_a_documented_query_exists() {
         }
     }
     assert!(queried > 0);
+}
+
+/// The chart rejects a dotted key, and a pasted `config:` silently replaces the reader's settings.
+#[test]
+fn settings_are_spelled_as_a_values_file_needs_them() {
+    for (page, text) in files("docs", &["md"]) {
+        let page = page.display();
+        assert!(!text.contains("\nconfig:"), "{page}");
+        for span in text.split('`').filter(|span| span.starts_with("config.")) {
+            assert!(!span.contains([':', '=']), "{page}: {span}");
+        }
+    }
 }
 
 #[test]

@@ -6,8 +6,9 @@ use ipam_tests::{files, repo};
 use pulldown_cmark::{Event, Options, Parser, Tag, TagEnd};
 
 /// The pages that a release names. The section of each alert is checked with the alerts.
-const RELEASED: [&str; 40] = [
+const RELEASED: [&str; 42] = [
     "README.md#install-it",
+    "docs/capacity.md#ip-families-under-the-tigera-operator",
     "docs/configuration.md#large-clusters",
     "docs/dumps.md",
     "docs/icon.svg",
@@ -42,6 +43,7 @@ const RELEASED: [&str; 40] = [
     "docs/runbooks.md#pods-without-an-address",
     "docs/runbooks.md#restarting-pods",
     "docs/runbooks.md#restoring-a-pool",
+    "docs/runbooks.md#sandboxes-that-cannot-be-removed",
     "docs/runbooks.md#unknown-node-names",
     "docs/runbooks.md#virtual-machines",
     "docs/security.md",

@@ -102,9 +102,16 @@ fn every_kind_of_problem_is_documented() {
     let mut kinds = ProblemKind::ALL.to_vec();
     kinds.sort_by_key(|kind| kind.as_str());
     let mut table = String::from("| Kind | Meaning |\n|---|---|\n");
+    let mut findings = Vec::new();
     for kind in kinds {
+        if AnyFindingKind::all().any(|finding| finding.name() == kind.as_str()) {
+            findings.push(linked_name(kind));
+            continue;
+        }
         let meaning = doc_comment(&source, &format!("\n    {kind:?} = "));
         let _ = writeln!(table, "| {} | {meaning} |", linked_name(kind));
     }
+    let findings = findings.join(", ");
+    let _ = writeln!(table, "| {findings} | See [Findings](findings.md). |");
     golden_tables("docs/reference/commands.md", &[("ProblemKind", table)]);
 }
