@@ -3,21 +3,17 @@
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::sync::Arc;
-use std::time::Duration;
 
 use http::Method;
-use ipam::MonotonicClock;
 use ipam_objects::ApiGroup;
+use ipam_rigs::{assert_isolated, ip, until};
 use ipam_tests::control_plane::{ControlPlane, Process, create, create_namespace, get, tool};
-use ipam_tests::say;
 use ipam_tests::terminal::Terminal;
 use ipnet::Ipv4Net;
 use kube::Client;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
-use tokio::time::{Interval, MissedTickBehavior, interval};
 
 use crate::node::Node;
 use crate::oracle::Oracle;
@@ -31,52 +27,11 @@ pub const BRIDGE: &str = "nodes";
 /// The address of the Service `kubernetes`. The API server listens on it, so pods need no proxy.
 const API_SERVER: &str = "198.18.0.1";
 
-/// Interval at which conditions are checked.
-pub const TICK: Duration = Duration::from_millis(500);
-/// Only against hangs.
-const DEADLINE: Duration = Duration::from_secs(300);
-
 /// What the log `pods.log` has of each change of a pod.
 const POD_COLUMNS: &str = "NAME:.metadata.name,NODE:.spec.nodeName,PHASE:.status.phase,\
     IP:.status.podIP,ANNOTATED:.metadata.annotations.cni\\.projectcalico\\.org/podIP,\
     WAITING:.status.containerStatuses[0].state.waiting.reason,\
     CONDITIONS:.status.conditions[?(@.status==\"True\")].type,DELETED:.metadata.deletionTimestamp";
-
-pub fn ticks() -> Interval {
-    let mut ticks = interval(TICK);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    ticks
-}
-
-/// Returns whether a condition comes to hold within a time.
-pub async fn within(limit: Duration, mut holds: impl AsyncFnMut() -> bool) -> bool {
-    let clock = MonotonicClock::start();
-    let mut ticks = ticks();
-    while clock.elapsed() < limit {
-        ticks.tick().await;
-        if holds().await {
-            return true;
-        }
-    }
-    false
-}
-
-/// Waits for a condition.
-///
-/// # Panics
-/// The condition does not hold in time.
-pub async fn until(what: &str, holds: impl AsyncFnMut() -> bool) {
-    let clock = MonotonicClock::start();
-    let has_held = within(DEADLINE, holds).await;
-    assert!(has_held, "{what}: not within {DEADLINE:?}");
-    say(format!("after {} s: {what}", clock.elapsed().as_secs()));
-}
-
-/// Runs `ip`, in the network namespace of the control plane.
-pub fn ip(arguments: &str) {
-    let status = Command::new("ip").args(arguments.split(' ')).status();
-    assert!(status.expect("ip runs").success(), "ip {arguments}");
-}
 
 pub struct Cluster {
     pub oracle: Arc<Oracle>,
@@ -217,9 +172,7 @@ impl Drop for Cluster {
 }
 
 fn create_the_network() {
-    let routes = std::fs::read_to_string("/proc/net/route").expect("readable");
-    let is_isolated = std::process::id() == 1 && routes.lines().count() <= 1;
-    assert!(is_isolated, "only tests/long/nodes may start a cluster");
+    assert_isolated();
     ip("link set lo up");
     ip(&format!("address add {API_SERVER}/32 dev lo"));
     // Without an address of its own, the bridge would change it whenever a node leaves.

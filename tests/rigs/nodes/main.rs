@@ -24,17 +24,6 @@ fn find(name: &str) -> Option<Scenario> {
     found.map(|(_, scenario)| scenario)
 }
 
-fn list(selected: &[&str]) -> ExitCode {
-    let all = SCENARIOS.map(|(name, _)| name);
-    if let Some(unknown) = selected.iter().find(|name| find(name).is_none()) {
-        eprintln!("{unknown} is none of the scenarios: {}", all.join(" "));
-        return ExitCode::FAILURE;
-    }
-    let names = if selected.is_empty() { &all } else { selected };
-    say(names.join("\n"));
-    ExitCode::SUCCESS
-}
-
 async fn run(scenario: Scenario, work: &Path, logs: &Path) -> ExitCode {
     let mut cluster = Cluster::start(work, logs).await;
     scenario(&mut cluster).await;
@@ -57,7 +46,7 @@ async fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
     match arguments[..] {
-        ["list", ref selected @ ..] => list(selected),
+        ["list", ref selected @ ..] => ipam_rigs::list(&SCENARIOS.map(|(name, _)| name), selected),
         ["run", name, work, logs] => {
             let scenario = find(name).expect("a scenario");
             run(scenario, Path::new(work), Path::new(logs)).await

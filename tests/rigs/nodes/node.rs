@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 
+use ipam_rigs::{ip, until};
 use ipam_tests::control_plane::Process;
 use ipam_tests::repo;
 use serde_json::Value;
 
-use crate::cluster::{BRIDGE, POD_NETWORK, ip, until};
+use crate::cluster::{BRIDGE, POD_NETWORK};
 
 /// The folder in which containerd has a folder for each container that it runs.
 const TASKS: &str = "run/containerd/io.containerd.runtime.v2.task/k8s.io";

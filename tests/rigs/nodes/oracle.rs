@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
+use ipam_rigs::{TICK, ticks};
 use ipam_tests::cluster::view::{ObservedAddress, ObservedBlock};
 use ipam_tests::control_plane::get;
 use ipam_tests::say;
@@ -13,7 +14,7 @@ use kube::Client;
 use serde_json::Value;
 use tokio::time::timeout;
 
-use crate::cluster::{CALICO, TICK, ticks};
+use crate::cluster::CALICO;
 use crate::node::{Root, Sandbox};
 
 /// An allocation of an address.

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use ipam_rigs::until;
 use ipam_tests::repo;
 use ipam_tests::terminal::{Ended, command_lines};
 
-use crate::cluster::{Cluster, until};
+use crate::cluster::Cluster;
 
 /// The leak grace period of the scenarios.
 pub const GRACE: Duration = Duration::from_secs(10);

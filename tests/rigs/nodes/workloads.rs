@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 use std::io::Write as _;
 
 use ipam::{Clock as _, SystemClock};
+use ipam_rigs::until;
 use ipam_tests::control_plane::{create, remove};
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, until};
+use crate::cluster::Cluster;
 use crate::node::Sandbox;
 
 pub const NAMESPACE: &str = "shop";

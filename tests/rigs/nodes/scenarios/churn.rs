@@ -1,10 +1,11 @@
 //! Pods come and go in all ways, in a pool so small that released addresses are soon used again.
 
+use ipam_rigs::until;
 use ipam_tests::control_plane::create;
 use serde_json::json;
 
 use super::operator_on;
-use crate::cluster::{Cluster, until};
+use crate::cluster::Cluster;
 use crate::workloads::{NAMESPACE, anywhere, on};
 
 const COMPLETIONS: usize = 6;

@@ -1,7 +1,9 @@
 //! etcd is restored, and the steps of "After a restore of etcd" in the runbooks are taken.
 
+use ipam_rigs::until;
+
 use super::operator_on;
-use crate::cluster::{Cluster, until};
+use crate::cluster::Cluster;
 use crate::oracle::Sample;
 use crate::workloads::on;
 

@@ -1,8 +1,9 @@
 //! A setting that needs a restart takes effect, or somebody is told.
 
+use ipam_rigs::within;
 use serde_json::json;
 
-use crate::cluster::{Cluster, within};
+use crate::cluster::Cluster;
 use crate::user::{GRACE, OPERATOR};
 use crate::workloads::anywhere;
 

@@ -1,10 +1,11 @@
 //! A kubelet falls silent, and the containers of its node go on running.
 
+use ipam_rigs::{until, within};
 use ipam_tests::terminal::command_lines;
 use serde_json::json;
 
 use super::operator_on;
-use crate::cluster::{Cluster, until, within};
+use crate::cluster::Cluster;
 use crate::user::{GRACE, OPERATOR, block, with_tested_chart};
 use crate::workloads::{NAMESPACE, anywhere, on};
 
