@@ -281,9 +281,9 @@ alerts! {
         "Many nodes$cluster were deleted within a short time."
         "The addresses of the first deleted nodes may already be released. ipam-operator will \
          release the others when the leak grace period ends, even if this alert resolves first. \
-         Run `kubectl get nodes`. If the nodes were deleted by mistake, set `config.paused: true` in \
-         your values file and apply it before the grace period ends. Then restart their kubelets, \
-         and run `ipamctl doctor`.";
+         Run `kubectl get nodes`. If the nodes were deleted by mistake, set `paused: true` under \
+         `config` in your values file and apply it before the grace period ends. Then restart \
+         their kubelets, and run `ipamctl doctor`.";
     IPAMOperatorClusterCheckFailed Warning "10m"
         "ipam_operator_condition{$sel, condition=~\"ClusterMatches|SelfCheck\"} == 0 and ignoring \
          (condition) ipam_operator_condition{$sel, condition=\"Synced\"} == 1"
@@ -365,7 +365,7 @@ alerts! {
         "M(ipam_operator_condition{condition=\"Paused\"}) == 1"
         "ipam-operator$cluster is still paused."
         "The operator does not release leaked addresses while it is paused, so pools may fill up. \
-         Run `ipamctl check --only leaked` to review the leaks, then remove `config.paused` from \
+         Run `ipamctl check --only leaked` to review the leaks, then remove `paused` from \
          your values file, and apply the file.";
     IPAMOperatorRestarting Warning "5m"
         "changes(process_start_time_seconds{$sel}[1h]) > 3"
@@ -387,8 +387,8 @@ alerts! {
         "ipam-operator inherits a leak grace period of 0 from Calico's \
          KubeControllersConfiguration. This value disables these releases, so pools may fill up. \
          Run `ipamctl check --only leaked` to list the leaked addresses. In your values file, set \
-         `config.gc.leakGracePeriod` to at least Calico's previous period to release them, or to \
-         `0s` to keep them.";
+         `leakGracePeriod` under `config` and `gc` to at least Calico's previous period to release \
+         them, or to `0s` to keep them.";
     IPAMNoCollectorActive Warning "30m"
         "sum without (ippool, state) (M(ipam_gc_leaks{state=\"audit\"})) > 0 and on (cluster, \
          namespace) M(ipam_operator_condition{condition=\"OtherCollectorActive\"}) == 0 unless on \
@@ -396,8 +396,8 @@ alerts! {
         "Nothing is releasing leaked addresses$cluster."
         "{{ $value }} leaked [address is||addresses are] past the grace period, but ipam-operator \
          is in audit mode and Calico's garbage collection is off. An upgrade may have reset the \
-         mode. Run `ipamctl check --only leaked` to review the leaks, then set `config.mode: \
-         enforce` in your values file, or turn Calico's garbage collection back on.";
+         mode. Run `ipamctl check --only leaked` to review the leaks, then set `mode: enforce` \
+         under `config` in your values file, or turn Calico's garbage collection back on.";
     // A replica that has not synced also exports 0 for `OtherCollectorActive`.
     IPAMOtherCollectorReturned Warning "5m"
         "M(ipam_operator_condition{condition=\"OtherCollectorActive\"}) == 1 and on (cluster, \

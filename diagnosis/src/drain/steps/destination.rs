@@ -271,8 +271,9 @@ impl Plan<'_> {
             .join(", ");
         let description = format!(
             "{pods} would move to {names} instead of {target}, because a node uses the first \
-             matching pool that has free addresses. Change the pool selectors, request {target} in \
-             a namespace annotation, or omit --to."
+             matching pool that has free addresses. Change the pool selectors (see {}), request \
+             {target} in a namespace annotation, or omit --to.",
+            runbooks::CHANGE_POOL
         );
         (count > 0).then(|| step(description, []))
     }

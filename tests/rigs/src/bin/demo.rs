@@ -188,8 +188,8 @@ async fn play(cluster: &TestCluster, recording: &mut Recording) {
         .await;
     recording.show("The pool is full, and new pods hang. Install the operator:");
     recording.show("  $ helm install ipam-operator charts/ipam-operator \\");
-    recording.show("      --set config.mode=enforce \\");
-    recording.show("      --set config.gc.leakGracePeriod=10s");
+    recording.show("      -f values.yaml");
+    recording.show("The file sets enforce mode and a grace period of 10s.");
     cluster.install(&VALUES, false).await;
     recording
         .watch(cluster, |now| now.running == 12 && now.stuck == 0)
