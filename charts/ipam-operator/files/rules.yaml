@@ -1,4 +1,4 @@
-# Made from monitoring/src: BLESS=1 cargo test -p ipam-operator --test process monitoring
+# Made from monitoring/src: BLESS=1 cargo test --workspace --test process monitoring
 groups:
 - name: ipam-operator
   rules:

@@ -39,7 +39,7 @@ fn run_promtool(args: &[&str]) -> String {
 /// Returns the generated files of the chart with their expected contents.
 fn files() -> Vec<(String, String)> {
     let rules = format!(
-        "# Made from monitoring/src: BLESS=1 cargo test -p ipam-operator --test process \
+        "# Made from monitoring/src: BLESS=1 cargo test --workspace --test process \
          monitoring\n{}",
         yaml_serde::to_string(&groups()).expect("YAML")
     );
