@@ -3,25 +3,24 @@
 //! Calico needs a pool to route a block, and a node gives up its VXLAN tunnel address if no enabled
 //! pool offers one. Settings of Felix and BGP are not read, so no text claims that traffic is lost.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod tunnels;
+
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use ipam::audit::AddressUsers;
 use ipam::model::PoolKind;
-use ipam::pools::{Family, Use, deselects, enabled};
-use ipam::selector::Selector;
+use ipam::pools::Family;
 use ipam::{Inventory, Row};
-use ipam_accounting::facts::{NodeId, OwnerClass, PodId};
+use ipam_accounting::facts::{OwnerClass, PodId};
 use ipam_accounting::inventory::{CachedBlock, Slot};
-use ipam_accounting::plural::quantity;
 use ipam_accounting::set::overlap;
-use ipam_objects::wire::Encapsulation;
 use ipnet::IpNet;
 
 use crate::facts::cidrs_of;
-use crate::placement::Host;
-use crate::trial::{Change, Trial};
-use crate::{Affected, Area, Facts, Problem, ProblemKind, Severity, Step, runbooks};
+use crate::{Facts, Step, runbooks};
+
+pub(crate) use self::tunnels::{LostTunnels, enable_for_tunnels};
 
 pub(crate) const UNREACHABLE: &str = "may be unreachable from other nodes";
 
@@ -40,14 +39,18 @@ pub(crate) fn pod_at(cache: &Inventory, block: &CachedBlock, slot: &Slot) -> Opt
 }
 
 /// Returns the addresses that pods use in blocks that belong to no pool, each after its block.
-pub fn used_without_pool(
-    cache: &Inventory,
+pub fn used_without_pool<'a>(
+    cache: &'a Inventory,
+    pools: impl IntoIterator<Item = &'a Row<PoolKind>>,
     family: Family,
 ) -> impl Iterator<Item = (IpNet, IpAddr)> {
+    // The tracker omits a pool that is being deleted, but Calico still routes its blocks.
+    let deleting = cidrs_of(pools.into_iter().filter(|row| row.value.deleting));
     cache
         .tracker
         .blocks()
         .filter(move |(cidr, pool)| pool.is_none() && Family::of(*cidr) == family)
+        .filter(move |(cidr, _)| !deleting.iter().any(|pool| pool.contains(cidr)))
         .filter_map(|(cidr, _)| cache.block_of(cidr))
         .flat_map(move |(_, block)| {
             block
@@ -60,7 +63,7 @@ pub fn used_without_pool(
 
 /// Returns the step that restores a deleted pool, unless its range is known to have other users.
 pub(crate) fn restoration(facts: &Facts<'_>, family: Family) -> Option<Step> {
-    let blocks: BTreeSet<_> = used_without_pool(facts.cache, family)
+    let blocks: BTreeSet<_> = used_without_pool(facts.cache, facts.pools, family)
         .map(|(block, _)| block)
         .collect();
     let first = *blocks.first()?;
@@ -79,7 +82,7 @@ pub(crate) fn restoration(facts: &Facts<'_>, family: Family) -> Option<Step> {
     let text = format!("restore the pool that contained block {first}, with its original settings");
     let step = Step::see(text, runbooks::LOST_POOL)
         .after_checking("its range overlaps no other pool, node network or Service range")
-        .with_effect("brings the routes back at once. The next steps are needed only if you cannot restore the pool");
+        .with_effect("brings the routes back at once, and then no pod needs a restart");
     Some(step)
 }
 
@@ -89,114 +92,14 @@ pub(crate) fn without_enabled_pool(facts: &Facts<'_>, family: Family) -> Option<
     let is_all_lost = facts.pools.is_empty()
         && facts.scope.of_cluster().is_none()
         && cache.reported().any(|(ip, _)| Family::of_ip(ip) == family);
-    if is_all_lost || used_without_pool(cache, family).next().is_some() {
+    if is_all_lost
+        || used_without_pool(cache, facts.pools, family)
+            .next()
+            .is_some()
+    {
         return Some(format!("the running pods of a deleted pool {UNREACHABLE}"));
     }
     let has_lost_tunnels = !LostTunnels::find(facts, family).is_empty();
     has_lost_tunnels
         .then(|| format!("running pods {UNREACHABLE}, because VXLAN tunnels need an enabled pool"))
-}
-
-/// A disabled pool that was the last one for the VXLAN tunnels of some nodes.
-pub(crate) struct LostTunnels<'a> {
-    pub pool: &'a str,
-    /// The pods on these nodes whose addresses are routed through the tunnel.
-    pods: BTreeSet<&'a str>,
-}
-
-impl<'a> LostTunnels<'a> {
-    /// Returns all such pools of a family.
-    pub(crate) fn find(facts: &Facts<'a>, family: Family) -> Vec<Self> {
-        let vxlan: BTreeMap<&str, &Row<PoolKind>> = facts
-            .pools
-            .iter()
-            .filter(|row| {
-                row.value
-                    .cidr
-                    .as_ref()
-                    .is_ok_and(|cidr| Family::of(*cidr) == family)
-            })
-            .filter(|row| Encapsulation::read(row).is_some_and(|modes| modes.vxlan))
-            .map(|row| (row.key.as_str(), row))
-            .collect();
-        let mut disabled: Vec<(&Row<PoolKind>, Selector)> = vxlan
-            .values()
-            .filter(|row| {
-                row.value.disabled && !row.value.deleting && row.value.allows(Use::Tunnel)
-            })
-            .filter_map(|row| Some((*row, row.value.node_selector.parse().ok()?)))
-            .collect();
-        if disabled.is_empty() || facts.cache.holds.unknown_pools {
-            return Vec::new();
-        }
-        // A pool without blocks may only stand for another network.
-        disabled.sort_by_cached_key(|(row, _)| {
-            !row.value
-                .cidr
-                .as_ref()
-                .is_ok_and(|cidr| facts.has_blocks(*cidr))
-        });
-        let mut open = enabled(facts.pools, family);
-        open.retain(|pool| vxlan.contains_key(pool.name.as_str()) && pool.pool.allows(Use::Tunnel));
-
-        let mut pods_by_pool = BTreeMap::<&str, BTreeSet<&str>>::new();
-        for node in facts.cache.live_nodes() {
-            let host = Host::of(facts.cache, node);
-            // A Windows node takes its tunnel address from its own block.
-            if host.windows || open.iter().any(|pool| !deselects(pool, &host.labels)) {
-                continue;
-            }
-            if let Some((row, _)) = disabled
-                .iter()
-                .find(|(_, selector)| selector.matches(&host.labels))
-            {
-                for pod in pods_in(facts.cache, node, &vxlan) {
-                    pods_by_pool.entry(&row.key).or_default().insert(pod);
-                }
-            }
-        }
-        pods_by_pool
-            .into_iter()
-            .map(|(pool, pods)| Self { pool, pods })
-            .collect()
-    }
-
-    pub(crate) fn problem(&self, facts: &Facts<'_>) -> Problem {
-        let pool = self.pool;
-        let cause = format!("{} {UNREACHABLE}", quantity(self.pods.len(), "pod", "pods"));
-        Problem {
-            affected: Affected::of(&self.pods),
-            evidence: vec![format!(
-                "if you are draining pool {pool}, add a VXLAN pool that allows tunnels instead of enabling it"
-            )],
-            steps: enable_for_tunnels(facts, pool),
-            ..Problem::new(ProblemKind::DisabledPool, Area::Pools, Severity::Outage, cause)
-        }
-        .with_detail(format!("pool {pool} is disabled, and no other pool provides VXLAN tunnel addresses"))
-    }
-}
-
-/// Returns the pods of a node that have an address in one of these pools.
-fn pods_in<'a>(
-    cache: &'a Inventory,
-    node: NodeId,
-    pools: &BTreeMap<&str, &Row<PoolKind>>,
-) -> Vec<&'a str> {
-    cache
-        .allocations_of(node)
-        .filter(|(_, block, _)| pools.contains_key(cache.pool_text(block.cidr)))
-        .filter_map(|(_, block, slot)| pod_at(cache, block, slot))
-        .map(|pod| cache.pod_text(pod))
-        .collect()
-}
-
-/// Returns the steps that end [`LostTunnels`].
-pub(crate) fn enable_for_tunnels(facts: &Facts<'_>, pool: &str) -> Vec<Step> {
-    match Trial::new(facts) {
-        Some(mut trial) => trial.advise(
-            Change::Enable(pool.into()),
-            "gives the nodes tunnel addresses again",
-        ),
-        None => Trial::ask_doctor(),
-    }
 }

@@ -33,6 +33,7 @@ use self::residents::Residents;
 pub use self::residents::{Remedy, Resident, Templates};
 pub use self::room::Elsewhere;
 pub use self::steps::{Stage, WayBack};
+use crate::cut_off::LostTunnels;
 use crate::placement::UnfitPool;
 use crate::trial::Trial;
 use crate::{Affected, Facts, pool_modes};
@@ -116,13 +117,19 @@ impl Drain {
         let residents = Residents::find(input, &pool, &forecast);
         let doubts = doubts::doubts(input, &pool);
         let unseen = doubts::unseen_requests(input, &pool, input.networks);
-        let mut reasons = reasons(&pool, &residents);
         let incomplete = pool_modes::left_without(&input.facts, &pool.row);
+        let lost_tunnels = LostTunnels::find(&input.facts, pool.family())
+            .into_iter()
+            .find(|lost| lost.pool == pool.name);
+        let mut reasons = reasons(&pool, &residents);
         if !incomplete.is_empty() {
             reasons.push(format!(
                 "no other pool with this encapsulation states both ipipMode and vxlanMode ({})",
                 Affected::of(incomplete.iter().map(|other| other.pool)).phrase(3)
             ));
+        }
+        if lost_tunnels.is_some() {
+            reasons.push("pods need VXLAN tunnel addresses, which no other pool provides".into());
         }
         let verdict = if !reasons.is_empty() {
             DrainVerdict::Unsafe
@@ -156,6 +163,7 @@ impl Drain {
             closed,
             trial: &trial,
             incomplete: &incomplete,
+            lost_tunnels,
             hanging: &hanging::hanging_pods(input, &pool),
         };
         let stages = match verdict {

@@ -22,7 +22,7 @@ use crate::placement::FAMILIES;
 use crate::restarts::Restarts;
 use crate::room_advice::RoomAdvice;
 use crate::trial::Trial;
-use crate::{Affected, Facts, Problem, Step};
+use crate::{Affected, Facts, Problem, Step, runbooks};
 
 /// Maximum number of findings that a problem quotes.
 const QUOTED: usize = 3;
@@ -144,6 +144,12 @@ impl<'a> Remedies<'a> {
     }
 
     fn problem(&self, cause: &Cause, findings: &[&AnyFinding]) -> Option<Problem> {
+        // `LostTunnels` reports such a pool, with all pods that depend on it.
+        if let Cause::DisabledPool(pool) | Cause::DeletingPool(pool) = cause
+            && self.last_tunnel_pools().contains(pool.as_str())
+        {
+            return None;
+        }
         let objects = self.affected(cause, findings);
         let quote = |finding: &&AnyFinding| format!("{}: {}", finding.object, finding.message);
         // Findings about nodes and pairs of pools show the cause, and the others only its symptoms.
@@ -158,6 +164,10 @@ impl<'a> Remedies<'a> {
             let nat = "until you replace this pool, traffic from pods to the node network is not \
                 source-NATed";
             evidence.insert(1, nat.into());
+        }
+        if *cause == Cause::OutsidePools {
+            let routes = "if a pool was deleted, its pods may have lost their routes";
+            evidence.insert(1, format!("{routes}. See {}", runbooks::LOST_POOL));
         }
         Some(Problem {
             affected: Affected::of(&objects),

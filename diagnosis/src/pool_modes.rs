@@ -68,7 +68,7 @@ pub(crate) fn note(facts: &Facts<'_>) -> Option<Problem> {
             format!(
                 "unless another pool with the same encapsulation and IP family states both, {HARM}"
             ),
-            "calicoctl and Calico's API server show both modes even if one is not stored".into(),
+            "Calico's API server and calicoctl show both modes even if one is not stored".into(),
         ],
         steps,
         ..Problem::new(
@@ -77,6 +77,7 @@ pub(crate) fn note(facts: &Facts<'_>) -> Option<Problem> {
             Severity::Risk,
             format!("{count} only one of ipipMode and vxlanMode"),
         )
+        .with_detail("this can keep Felix from starting")
     })
 }
 

@@ -244,7 +244,7 @@ impl<'a> Gauges<'a> {
             return;
         }
         for (family, version) in FAMILIES {
-            let addresses = used_without_pool(cache, family).count() as u64;
+            let addresses = used_without_pool(cache, self.view.pools(), family).count() as u64;
             out.count(&series::USED_WITHOUT_POOL, &[version], addresses);
         }
     }

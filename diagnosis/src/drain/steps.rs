@@ -13,10 +13,11 @@ use super::pool::Drained;
 use super::residents::{Remedy, Resident, Residents};
 use super::room::Elsewhere;
 use crate::calico_node::DaemonSet;
+use crate::cut_off::LostTunnels;
 use crate::drain::DrainInput;
 use crate::pool_modes::{self, Incomplete};
 use crate::trial::{Refusal, Trial};
-use crate::{Command, Forecast, Step, capitalized};
+use crate::{Command, Forecast, Step, capitalized, runbooks};
 
 /// One step of a drain, which may take several commands.
 #[derive(Clone, Debug)]
@@ -89,6 +90,7 @@ pub(super) struct Plan<'a> {
     pub trial: &'a Trial<'a>,
     /// The pools that need their missing mode before the deletion.
     pub incomplete: &'a [Incomplete<'a>],
+    pub lost_tunnels: Option<LostTunnels<'a>>,
     /// Pods that get no address for an unknown reason, as `namespace/name`.
     pub hanging: &'a [&'a str],
 }
@@ -140,9 +142,19 @@ impl<'a> Plan<'a> {
                 steps.extend(obstacles);
             }
         }
+        steps.splice(..0, self.restore_tunnels());
         steps.extend(self.state_missing_modes());
         steps.push(self.check_again());
         steps
+    }
+
+    fn restore_tunnels(&self) -> Option<Stage> {
+        let impact = sentence(&self.lost_tunnels.as_ref()?.impact());
+        let add = Step::see(
+            "first add a VXLAN pool that allows tunnels",
+            runbooks::ADD_POOL,
+        );
+        Some(Stage::from_steps(&impact, &[add], ""))
     }
 
     fn state_missing_modes(&self) -> Option<Stage> {

@@ -41,8 +41,6 @@ pub(super) enum Cause {
     Room(Option<usize>),
     /// Pods use blocks whose pool was deleted.
     DeletedPool(Family),
-    /// Pods use a disabled pool that was the last one for VXLAN tunnels.
-    LastTunnelPool(String),
     StrictAffinityRequired,
     /// calico-node does not start, because a dead Node has the address of its own.
     NodeAddressTaken,
@@ -224,9 +222,6 @@ impl Remedies<'_> {
         let around = pools.filter(|p| p.value.cidr.as_ref().is_ok_and(|c| c.contains(&ip)));
         match around.min_by_key(|pool| !pool.value.deleting) {
             Some(pool) if pool.value.deleting => return Cause::DeletingPool(pool.key.clone()),
-            Some(pool) if self.last_tunnel_pools().contains(pool.key.as_str()) => {
-                return Cause::LastTunnelPool(pool.key.clone());
-            }
             Some(pool) => return Cause::DisabledPool(pool.key.clone()),
             None => {}
         }

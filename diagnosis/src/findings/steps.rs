@@ -98,6 +98,7 @@ impl Remedies<'_> {
                 "assigns the node's tunnel address. If calico-node does not start, check its log",
             ),
             Cause::OtherPlugin => self.replace_plugin(findings),
+            Cause::DisabledPool(pool) if self.last_tunnel_pools().contains(pool.as_str()) => self.cure(cause, || cut_off::enable_for_tunnels(&self.facts, pool)),
             Cause::DisabledPool(pool) => vec![Step::run(
                 "unless you plan to enable the pool again, see how to move the pods out of it",
                 Command::ipamctl("drain").value(pool),
@@ -106,7 +107,6 @@ impl Remedies<'_> {
                 let restoration = || cut_off::restoration(&self.facts, *family).into_iter().collect();
                 [self.cure(cause, restoration), self.move_into_pools(findings)].concat()
             }
-            Cause::LastTunnelPool(pool) => self.cure(cause, || cut_off::enable_for_tunnels(&self.facts, pool)),
             Cause::OutsidePools => self.move_into_pools(findings),
             Cause::PoolUnusable => first_steps(names(findings).into_iter().map(|pool| {
                 let text =

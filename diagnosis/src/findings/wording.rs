@@ -35,7 +35,6 @@ fn wording(cause: &Cause) -> Option<Wording> {
         Cause::AssignerUnknown
         | Cause::Unallocated
         | Cause::Room(_)
-        | Cause::LastTunnelPool(_)
         | Cause::ReservedAllocated
         | Cause::OtherIpam
         | Cause::Unknown => return None,

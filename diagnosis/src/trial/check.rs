@@ -208,6 +208,13 @@ impl Trial<'_> {
     }
 
     fn is_of_unknown_purpose(&self, name: &str) -> bool {
+        // Nodes leave a disabled pool that is only for tunnels, so it has no blocks either.
+        if self
+            .pool(name)
+            .is_some_and(|pool| pool.allowed_uses == [Use::Tunnel.as_str()])
+        {
+            return false;
+        }
         let facts = self.facts();
         self.cidr_of(name).is_some_and(|cidr| {
             !facts.has_blocks(cidr) && !facts.cache.reported().any(|(ip, _)| cidr.contains(&ip))

@@ -13,7 +13,7 @@ use serde_json::{Map, Value, json};
 
 use super::Trial;
 use crate::facts::cidrs_of;
-use crate::{Command, Facts, Step, changes, runbooks, used_without_pool};
+use crate::{Command, Facts, Step, changes, runbooks};
 
 /// Prefix length of the largest pool that is advised.
 const LARGEST: u8 = 8;
@@ -317,7 +317,13 @@ impl NewPool {
     /// there is no pool to copy them from.
     fn settings(&self, facts: &Facts<'_>) -> Option<Map<String, Value>> {
         // The pods of a deleted pool depend on its own settings.
-        if used_without_pool(facts.cache, self.family()).any(|(_, ip)| self.cidr.contains(&ip)) {
+        let pools = cidrs_of(facts.pools);
+        let is_without_pool = |ip: &IpAddr| !pools.iter().any(|pool| pool.contains(ip));
+        if facts
+            .cache
+            .reported()
+            .any(|(ip, _)| self.cidr.contains(&ip) && is_without_pool(&ip))
+        {
             return None;
         }
         let model = model_of(facts.pools, &self.name, self.family());

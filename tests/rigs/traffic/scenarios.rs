@@ -85,18 +85,10 @@ impl Cluster {
         self.until_traffic_flows().await;
     }
 
-    /// Follows `drain` until an unused pool is deleted.
-    async fn delete(&self, pool: &str) {
-        let drain = format!("ipamctl drain {pool}");
-        self.without_loss(async {
-            let mut plan = self.terminal.run(&drain).await;
-            if plan.status != 0 {
-                self.follow(&plan, "kubectl patch").await;
-                plan = self.terminal.run(&drain).await;
-            }
-            self.follow(&plan, "kubectl delete").await;
-        })
-        .await;
+    /// Runs `drain` for an unused pool, and then its commands that contain a text.
+    async fn retire(&self, pool: &str, text: &str) {
+        let plan = self.terminal.run(&format!("ipamctl drain {pool}")).await;
+        self.without_loss(self.follow(&plan, text)).await;
     }
 
     /// Adds a pod on n1, and one on n2 that borrows an address from the block of the first.
@@ -146,7 +138,7 @@ async fn replace(cluster: &mut Cluster, old: &str, range: &str) {
         .without_loss(cluster.follow(&steps, "kubectl create"))
         .await;
     cluster.vacate(old).await;
-    cluster.delete(old).await;
+    cluster.retire(old, "kubectl delete").await;
     cluster.assert_healthy().await;
 }
 
@@ -161,7 +153,8 @@ async fn missing_mode(cluster: &mut Cluster) {
     successor["spec"]["ipipMode"].take();
     cluster.create(&successor).await;
     cluster.vacate("main").await;
-    cluster.delete("main").await;
+    cluster.retire("main", "kubectl patch").await;
+    cluster.retire("main", "kubectl delete").await;
 }
 
 /// Follows the runbook "Restoring a pool" with the original manifest.
@@ -176,7 +169,10 @@ async fn restore_main(cluster: &Cluster) {
 
 async fn restore(cluster: &mut Cluster) {
     cluster.create(&pool("other", OTHER)).await;
-    let doctor = cluster.outage("kubectl delete ippool main").await;
+    // Calico's own clients also release the affinities of the blocks.
+    let deletion = r#"kubectl patch $(kubectl get ipamblocks -o name) --type merge -p '{"spec":{"affinity":null}}' &&
+        kubectl delete blockaffinities --all && kubectl delete ippool main"#;
+    let doctor = cluster.outage(deletion).await;
     assert!(doctor.says("#restoring-a-pool"));
     restore_main(cluster).await;
 }
@@ -222,5 +218,7 @@ async fn split(cluster: &mut Cluster) {
         }
     };
     cluster.without_loss(steps).await;
+    let pools = "kubectl get ippools -o jsonpath='{.items[*].metadata.name}'";
+    assert_eq!(cluster.shell(pools).await, "split-main-0 split-main-1");
     cluster.assert_healthy().await;
 }

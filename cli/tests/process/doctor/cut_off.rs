@@ -130,7 +130,6 @@ fn the_last_pool_for_vxlan_tunnels_is_enabled_again() {
         successor(json!({"nodeSelector": "zone == 'a'"})).pool("plain", "10.2.0.0/24");
     let separate = old(running())
         .spec(only_pods.clone())
-        .block("10.3.0.0/29", "a", &[])
         .pool("tunnels", "10.3.0.0/24")
         .spec(vxlan())
         .spec(json!({"allowedUses": ["Tunnel"]}));
@@ -147,6 +146,10 @@ fn the_last_pool_for_vxlan_tunnels_is_enabled_again() {
             .needs(&["disabled-pool"])
             .affects(pods)
             .worded(&wording);
+        let pool = &cluster.0.last().expect("the pool")["metadata"]["name"];
+        printed(&cluster, &format!("drain {} --skip-templates", text(pool)))
+            .mentions(&["unreachable", "#adding-a-pool"])
+            .never_suggests(&["kubectl delete ippools"]);
         doctor(&patched(cluster, found.commands()[0]), false).reports(&[]);
     }
     let drained = running()
@@ -163,4 +166,36 @@ fn only_a_lost_block_takes_the_route_of_an_unallocated_address() {
             .needs(&["used-unallocated"])
             .suggests(&["ipamctl adopt"]);
     }
+}
+
+#[test]
+fn a_terminating_pool_cuts_pods_off_only_if_it_was_the_last_for_tunnels() {
+    let deleting = json!({"metadata": {"deletionTimestamp": "2026-01-01T00:00:00Z"}});
+    for (cluster, kind) in [
+        (running(), "no-pool"),
+        (beside_another_pool(), "deleting-pool"),
+    ] {
+        let cluster = cluster.pool("old", "10.0.0.0/24").with(deleting.clone());
+        let plain = doctor(&cluster, false);
+        let encapsulated = doctor(&cluster.spec(vxlan()), true);
+        let command = if kind == "no-pool" {
+            "--add-pool"
+        } else {
+            "drain old"
+        };
+        for found in [plain, encapsulated] {
+            found.needs(&[kind]).suggests(&[command]);
+        }
+    }
+}
+
+#[test]
+fn a_pool_that_is_lost_with_its_blocks_gets_no_guessed_settings() {
+    let cluster = running()
+        .pool("p", "10.0.0.0/24")
+        .pod("db", "a", "10.5.0.1");
+    doctor(&cluster, false).mentions(&[RESTORING]);
+    printed(&cluster, "simulate --add-pool old=10.5.0.0/24")
+        .mentions(&[RESTORING])
+        .never_suggests(&["IPPool"]);
 }
