@@ -109,8 +109,8 @@ pub struct GracePeriodArgs {
     #[arg(long, value_name = "KIND", value_delimiter = ',')]
     pub complete: Vec<CompleteKind>,
 
-    /// Time to use as the current time, in RFC 3339 format. Default: now, but waiting pods in a
-    /// dump from `collect` are diagnosed as of the time of that dump.
+    /// Time to use as the current time, in RFC 3339 format. Default: now, but `stuck`, `check` and
+    /// `explain` diagnose the waiting pods in a dump from `collect` as of its time.
     #[arg(long, value_name = "TIME", value_parser = time)]
     pub now: Option<DateTime<Utc>>,
 }

@@ -94,7 +94,6 @@ impl Pod<'_> {
     /// Returns whether its last attempt has ended without an address. An address in its annotations
     /// is then that of an earlier sandbox, as after a restore.
     pub(crate) fn was_refused_since_allocation(&self, cache: &Inventory) -> bool {
-        let is_refusal = |error| precedes_allocation(error) && other_network(error).is_none();
         self.failure().is_some_and(is_refusal) && self.has_failed_since_allocation(cache)
     }
 
@@ -124,9 +123,14 @@ impl Pod<'_> {
         let allocated = self.last_allocated(facts.cache);
         let times = UnixSeconds::of(facts.observed_at()).zip(allocated);
         let has_lasted = times.is_some_and(|(now, at)| now.since(at) >= ATTEMPT_SECONDS);
-        let is_disproved = precedes_allocation(of_plugin(&event.message));
+        let is_disproved = is_refusal(of_plugin(&event.message));
         precedes(event.last, allocated) && (has_lasted || self.is_young || is_disproved)
     }
+}
+
+/// Returns whether an attempt with this error ends before the default network gets an address.
+fn is_refusal(error: &str) -> bool {
+    precedes_allocation(error) && other_network(error).is_none()
 }
 
 /// Returns whether the time of an Event is known to lie before another time.

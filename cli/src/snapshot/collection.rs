@@ -14,7 +14,7 @@ use crate::output::note;
 impl Loaded {
     /// Judges waiting pods at the time that `collect` has recorded, unless `--now` has a value.
     pub(crate) fn use_collection_time(&mut self, now: Option<Time>) {
-        if now.is_none() {
+        if now.is_none() && PodEvents::are_needed(&self.dump.requests) {
             self.collected_at = Collection::from_dump(&self.dump).time;
         }
     }

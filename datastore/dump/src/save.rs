@@ -91,6 +91,12 @@ fn write(
     }
     if !keeps_layout {
         out.write_all(b"kind: List\n").map_err(failed)?;
+        // Without their time, the Events of the copy would soon count as outdated.
+        let mut metadata = Value::Null;
+        dump.collection.annotate(&mut metadata);
+        if !metadata.is_null() {
+            writeln!(out, "metadata: {metadata}").map_err(failed)?;
+        }
     }
     Ok(())
 }

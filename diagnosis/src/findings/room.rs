@@ -160,9 +160,11 @@ impl<'a> Remedies<'a> {
     pub(super) fn room(&self) -> &RoomRemedies<'a> {
         self.room
             .get_or_init(|| match (self.advice(), self.facts.capacity) {
-                (Some(advice), Some(capacity)) => {
-                    RoomRemedies::new(&self.facts, advice, capacity.survey(self.facts.now))
-                }
+                (Some(advice), Some(capacity)) => RoomRemedies::new(
+                    &self.facts,
+                    advice,
+                    capacity.survey(self.facts.observed_at()),
+                ),
                 _ => RoomRemedies::default(),
             })
     }

@@ -269,3 +269,15 @@ async fn an_invalid_annotation_is_an_error() {
         assert!(error.contains(key), "{error}");
     }
 }
+
+#[tokio::test]
+async fn a_saved_copy_keeps_the_verdict() {
+    for (cluster, kinds) in [(stalled(), &["sandbox-fails"][..]), (waiting_for(60), &[])] {
+        let (dump, _) = Server::new(&cluster).collect(COLLECT).await;
+        let original = ipam_tests::dumps::file(&dump.to_string());
+        let loaded = ipam_dump::load(&[original.path().into()], &[], &mut drop, &mut drop);
+        let copy = ipam_tests::dumps::file("");
+        ipam_dump::save(&loaded.expect("a dump"), copy.path()).expect("saved");
+        diagnosed(run(&[DOCTOR, &["--from", name(&copy)]].concat())).needs(kinds);
+    }
+}

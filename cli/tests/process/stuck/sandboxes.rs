@@ -138,6 +138,8 @@ fn a_failure_after_calico_is_over_only_once_an_allocation_has_outlived_an_attemp
         for error in [POOL_FULL, ADDRESS_TAKEN, NO_NODENAME, NO_DATASTORE] {
             retrying("20:35:10", pod.clone(), &of_calico(error)).needs(&[]);
         }
+        let of_second = timeout.replace("context deadline exceeded", NO_DATASTORE);
+        retrying("20:35:10", pod, &of_second).needs(&["waits-with-address"]);
     }
     retrying("20:35:10", json!({}), &of_calico(RANGE_FULL)).needs(&["waits-with-address"]);
     // The Event is about an earlier pod of this name.
