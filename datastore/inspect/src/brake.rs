@@ -149,8 +149,8 @@ const MAX_ALLOWANCE: u64 = 1_000_000;
 
 /// How to use [`proposed_permit`], as sentences without a final full stop.
 pub const PROPOSAL: &str = "In your values file, put the following line under `brake` in the \
-    existing `config`, and apply the file. The permit lasts one hour, and includes a margin for \
-    new leaks";
+    existing `config`, replacing any `allow`, and apply the file. The permit lasts one hour, and \
+    includes a margin for new leaks";
 
 /// Returns the line of YAML that permits the `due` releases.
 ///

@@ -290,9 +290,9 @@ impl<'a> PoolUsers<'a> {
         let (largest, _) = counts.iter().max_by_key(|(_, count)| **count)?;
         let addresses = quantity(counts.values().sum::<usize>(), "address", "addresses");
         Some(format!(
-            "other namespaces (mainly {largest}) use {addresses} there. If those namespaces can \
-             use another pool, set this pool's nodeSelector to `!all()` so that only pods that \
-             request the pool can use it"
+            "other namespaces (mainly {largest}) use {addresses} there. If they can use another \
+             pool, set this pool's nodeSelector to `!all()` to keep them out (in the Installation, \
+             if the Tigera operator manages it)"
         ))
     }
 }

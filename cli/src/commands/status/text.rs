@@ -2,7 +2,7 @@
 
 use ipam::{Clock as _, SystemClock};
 use ipam_accounting::plural::quantity;
-use ipam_diagnosis::{Area, ClusterVerdict, Command, Step, Target};
+use ipam_diagnosis::{Area, ClusterVerdict, Command, Problem, Step, Target};
 use ipam_inspect::brake::{Counted, PROPOSAL, proposed_permit};
 
 use super::Replica;
@@ -68,13 +68,25 @@ fn verdict(replicas: &[Replica], target: &Target, screen: &Screen) -> String {
     let mut problems = diagnosis.problems.iter();
     let worst = problems.find(|p| p.needs_person && p.area != Area::Operator);
     if let Some(worst) = worst {
-        text += &problem_text("", worst, target, screen);
+        text += &problem_text("", &without_helm(worst.clone()), target, screen);
     }
     // For the problems of the operator, `doctor` refers to this command.
     if worst.is_some() || diagnosis.verdict == ClusterVerdict::Incomplete {
         text += &format!("For a full, up-to-date check with suggested steps, run `{doctor}`.\n");
     }
     text
+}
+
+/// Drops the permit that an earlier operator suggests, whose command can restore older settings.
+fn without_helm(mut problem: Problem) -> Problem {
+    problem.steps.retain(|step| {
+        let program = step
+            .command
+            .as_ref()
+            .and_then(|command| command.argv.first());
+        program.is_none_or(|program| program != "helm")
+    });
+    problem
 }
 
 /// Formats the table of the replicas, and what there is to say about each.
@@ -216,6 +228,16 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn the_helm_command_of_an_earlier_operator_is_not_suggested() {
+        let step = |program| json!({"text": "", "command": {"argv": [program]}});
+        let problem = json!({"kind": "leaks", "area": "leaks", "severity": "leak",
+            "needs_person": true, "cause": "", "affected": {"count": 0, "names": []},
+            "evidence": [], "steps": [step("helm"), step("ipamctl")]});
+        let problem = without_helm(serde_json::from_value(problem).expect("a problem"));
+        assert_eq!(json!(problem.steps), json!([step("ipamctl")]));
+    }
 
     #[test]
     fn the_details_describe_only_the_current_mode() {

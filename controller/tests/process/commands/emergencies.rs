@@ -9,6 +9,7 @@ fn with_our_names(block: &str) -> String {
     block
         .replace("ns=ipam-operator", "ns=kube-system")
         .replace("name=ipam-operator", "name=net-ipam-operator")
+        .replace("release=ipam-operator", "release=net")
         .replace("--install ipam-operator", "--install net")
         .replace("template ipam-operator", "template net")
         .replace("-n ipam-operator", "-n kube-system")

@@ -126,10 +126,7 @@ impl User {
 
     /// Replaces the words that stand for what only a person knows.
     fn completed(&self, command: &str) -> String {
-        let chart = repo("charts/ipam-operator").display().to_string();
-        let answers = [("CIDR", &*self.cidr), ("CHART", &chart)];
-        let fill = |command: String, (word, answer)| command.replace(word, answer);
-        answers.into_iter().fold(command.into(), fill)
+        command.replace("CIDR", &self.cidr)
     }
 
     /// Runs a command on a terminal, and answers its question with yes. It may report problems, but
