@@ -10,7 +10,7 @@ groups:
     record: ippool:ipam_fill:ratio
   - alert: IPAMNoAddressesLeft
     annotations:
-      description: All IP pools that pods use by default are full, or no node has such a pool, so new pods are stuck in ContainerCreating. Run `ipamctl doctor` to see how to free or add addresses.
+      description: All IP pools that pods use by default are full, or no node has such a pool, so new pods are stuck in ContainerCreating. If a pool was deleted or the last VXLAN pool is disabled, running pods may also be unreachable. Run `ipamctl doctor` to see how to free or add addresses.
       runbook_url: docs/runbooks.md#ipamnoaddressesleft
       summary: No IPv{{ $labels.ip_version }} addresses are left for pods{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}.
     expr: sum without (ippool) (max without (instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (ipam_ippool_available{job="ipam-operator"} or on (cluster, namespace) last_over_time(ipam_ippool_available{job="ipam-operator"}[2m])) * on (cluster, ippool) group_left (ip_version) group by (cluster, ippool, ip_version) (max without (instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (ipam_ippool_info{job="ipam-operator", assignment_mode="Automatic", allowed_uses=~"(.*,)?Workload(,.*)?"} or on (cluster, namespace) last_over_time(ipam_ippool_info{job="ipam-operator", assignment_mode="Automatic", allowed_uses=~"(.*,)?Workload(,.*)?"}[2m]))) and on (cluster, ippool) max without (instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (ipam_ippool_allocatable{job="ipam-operator"} or on (cluster, namespace) last_over_time(ipam_ippool_allocatable{job="ipam-operator"}[2m])) == 1) == 0 or max without (instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (ipam_pods_without_pool{job="ipam-operator"} or on (cluster, namespace) last_over_time(ipam_pods_without_pool{job="ipam-operator"}[2m])) > 0
@@ -28,13 +28,22 @@ groups:
       severity: critical
   - alert: IPAMAddressesNotAllocated
     annotations:
-      description: Running pods or tunnels use addresses that Calico IPAM considers unallocated and may assign to new pods. This can happen after an etcd restore. Run `ipamctl adopt` to restore the allocations, then run `ipamctl doctor` to check for address conflicts.
+      description: Running pods or tunnels use addresses that Calico IPAM considers unallocated and may assign to new pods. This can happen after an etcd restore. Pods whose block was lost may be unreachable from other nodes. Run `ipamctl adopt` to restore the allocations, then run `ipamctl doctor` to check for address conflicts.
       runbook_url: docs/runbooks.md#ipamaddressesnotallocated
       summary: '{{ $value }} IP {{ if eq $value 1.0 }}address{{ else }}addresses{{ end }}{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }} {{ if eq $value 1.0 }}is{{ else }}are{{ end }} in use but not allocated.'
     expr: sum without (ippool) (max without (instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (ipam_used_unallocated{job="ipam-operator"} or on (cluster, namespace) last_over_time(ipam_used_unallocated{job="ipam-operator"}[2m])) unless on (cluster, ippool) max without (instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (ipam_ippool_allocatable{job="ipam-operator"} or on (cluster, namespace) last_over_time(ipam_ippool_allocatable{job="ipam-operator"}[2m])) == 0) > 0
     for: 1m
     labels:
       severity: critical
+  - alert: IPAMPoolDeleted
+    annotations:
+      description: These pods may be unreachable from other nodes, and may have lost outgoing NAT. Run `ipamctl doctor` to see whether you can restore the pool, which is quicker than restarting the pods.
+      runbook_url: docs/runbooks.md#ipampooldeleted
+      summary: Pods{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }} use {{ $value }} IPv{{ $labels.ip_version }} {{ if eq $value 1.0 }}address{{ else }}addresses{{ end }} from a deleted IP pool.
+    expr: max without (instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (ipam_used_without_pool{job="ipam-operator"} or on (cluster, namespace) last_over_time(ipam_used_without_pool{job="ipam-operator"}[2m])) > 0
+    for: 5m
+    labels:
+      severity: warning
   - alert: IPAMAuditDecisionContradicted
     annotations:
       description: ipam-operator classified an address as leaked, but a pod or node later reported that address under the same allocation. The address was not released, because the operator was in audit mode. Do not switch to enforce mode until you know the cause. To find the address, run `kubectl -n ipam-operator logs -l app.kubernetes.io/name=ipam-operator --tail=-1 --ignore-errors | grep 'audit decision contradicted'`.
@@ -172,7 +181,7 @@ groups:
       severity: warning
   - alert: IPAMFindings
     annotations:
-      description: Some IPAM objects do not match each other, or do not match the addresses that pods and nodes report. Running pods are usually not affected. Run `ipamctl doctor` to see the causes and fixes.
+      description: Some IPAM objects do not match each other, or do not match the addresses that pods and nodes report. Pods may be unreachable if their pool or block was deleted, or if the last pool for VXLAN tunnels is disabled. Run `ipamctl doctor` to see the causes and fixes.
       runbook_url: docs/runbooks.md#ipamfindings
       summary: The consistency check found {{ $value }} IPAM {{ if eq $value 1.0 }}inconsistency{{ else }}inconsistencies{{ end }}{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }} ({{ $labels.kind }}).
     expr: max without (instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (ipam_findings{job="ipam-operator", severity=~"warning|error", kind!~"used-by-other|used-twice|node-address-used|tunnel-duplicate"} or last_over_time(ipam_findings{job="ipam-operator", severity=~"warning|error", kind!~"used-by-other|used-twice|node-address-used|tunnel-duplicate"}[2m])) > 0
@@ -244,7 +253,7 @@ groups:
       severity: warning
   - alert: IPAMMassDeparture
     annotations:
-      description: 'The addresses of the first deleted nodes may already be released. ipam-operator will release the others when the leak grace period ends, even if this alert resolves first. Run `kubectl get nodes`. If the nodes were deleted by mistake, set `config.paused: true` in your values file and apply it before the grace period ends. Then restart their kubelets, and run `ipamctl doctor`.'
+      description: 'The addresses of the first deleted nodes may already be released. ipam-operator will release the others when the leak grace period ends, even if this alert resolves first. Run `kubectl get nodes`. If the nodes were deleted by mistake, set `paused: true` under `config` in your values file and apply it before the grace period ends. Then restart their kubelets, and run `ipamctl doctor`.'
       runbook_url: docs/runbooks.md#ipammassdeparture
       summary: Many nodes{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }} were deleted within a short time.
     expr: max without (instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (ipam_operator_condition{job="ipam-operator", condition="MassDeparture"} or last_over_time(ipam_operator_condition{job="ipam-operator", condition="MassDeparture"}[2m])) == 1
@@ -352,7 +361,7 @@ groups:
       severity: warning
   - alert: IPAMOperatorPaused
     annotations:
-      description: The operator does not release leaked addresses while it is paused, so pools may fill up. Run `ipamctl check --only leaked` to review the leaks, then remove `config.paused` from your values file, and apply the file.
+      description: The operator does not release leaked addresses while it is paused, so pools may fill up. Run `ipamctl check --only leaked` to review the leaks, then remove `paused` from your values file, and apply the file.
       runbook_url: docs/runbooks.md#ipamoperatorpaused
       summary: ipam-operator{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }} is still paused.
     expr: max without (instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (ipam_operator_condition{job="ipam-operator", condition="Paused"} or last_over_time(ipam_operator_condition{job="ipam-operator", condition="Paused"}[2m])) == 1
@@ -379,7 +388,7 @@ groups:
       severity: warning
   - alert: IPAMReclaimingDisabled
     annotations:
-      description: ipam-operator inherits a leak grace period of 0 from Calico's KubeControllersConfiguration. This value disables these releases, so pools may fill up. Run `ipamctl check --only leaked` to list the leaked addresses. In your values file, set `config.gc.leakGracePeriod` to at least Calico's previous period to release them, or to `0s` to keep them.
+      description: ipam-operator inherits a leak grace period of 0 from Calico's KubeControllersConfiguration. This value disables these releases, so pools may fill up. Run `ipamctl check --only leaked` to list the leaked addresses. In your values file, set `leakGracePeriod` under `config` and `gc` to at least Calico's previous period to release them, or to `0s` to keep them.
       runbook_url: docs/runbooks.md#ipamreclaimingdisabled
       summary: ipam-operator{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }} is not releasing leaked addresses on existing nodes.
     expr: max without (instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (ipam_operator_condition{job="ipam-operator", condition="ReclaimingDisabled"} or last_over_time(ipam_operator_condition{job="ipam-operator", condition="ReclaimingDisabled"}[2m])) == 1
@@ -388,7 +397,7 @@ groups:
       severity: warning
   - alert: IPAMNoCollectorActive
     annotations:
-      description: '{{ $value }} leaked {{ if eq $value 1.0 }}address is{{ else }}addresses are{{ end }} past the grace period, but ipam-operator is in audit mode and Calico''s garbage collection is off. An upgrade may have reset the mode. Run `ipamctl check --only leaked` to review the leaks, then set `config.mode: enforce` in your values file, or turn Calico''s garbage collection back on.'
+      description: '{{ $value }} leaked {{ if eq $value 1.0 }}address is{{ else }}addresses are{{ end }} past the grace period, but ipam-operator is in audit mode and Calico''s garbage collection is off. An upgrade may have reset the mode. Run `ipamctl check --only leaked` to review the leaks, then set `mode: enforce` under `config` in your values file, or turn Calico''s garbage collection back on.'
       runbook_url: docs/runbooks.md#ipamnocollectoractive
       summary: Nothing is releasing leaked addresses{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}.
     expr: sum without (ippool, state) (max without (instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (ipam_gc_leaks{job="ipam-operator", state="audit"} or on (cluster, namespace) last_over_time(ipam_gc_leaks{job="ipam-operator", state="audit"}[2m]))) > 0 and on (cluster, namespace) max without (instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (ipam_operator_condition{job="ipam-operator", condition="OtherCollectorActive"} or last_over_time(ipam_operator_condition{job="ipam-operator", condition="OtherCollectorActive"}[2m])) == 0 unless on (cluster) max without (instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (ipam_operator_mode{job="ipam-operator", mode="enforce"} or last_over_time(ipam_operator_mode{job="ipam-operator", mode="enforce"}[2m])) == 1
