@@ -533,7 +533,7 @@ mod tests {
                 .collect()
         };
         assert_eq!(numbers(why(150, 182, 0)), [150, 182, 50]);
-        assert_eq!(numbers(why(1, 33, 150)), [151, 183, 50]);
+        assert_eq!(numbers(why(1, 33, 150)), [151, 183, 50, 150]);
         assert_eq!(numbers(why(1, 33, 0)), [0; 0]);
     }
 }

@@ -453,11 +453,14 @@ fn the_first_step_names_what_pods_would_lose_in_their_next_pool() {
     for (spec, lost) in [
         (json!({"natOutgoing": true}), "natOutgoing"),
         (json!({"nat-outgoing": true}), "natOutgoing"),
-        (json!({"vxlanMode": "CrossSubnet"}), "encapsulation"),
+        (
+            json!({"vxlanMode": "CrossSubnet", "ipipMode": "Never"}),
+            "encapsulation",
+        ),
         (json!({"disableBGPExport": true}), "disableBGPExport"),
     ] {
         let spec = json!({ "spec": spec });
-        let mut cluster = drained().resident().change("IPPool", spec.clone());
+        let mut cluster = enabled(drained()).resident().change("IPPool", spec.clone());
         let (list, _) = listed(Some(&cluster), DRAIN);
         assert!(advice(&list)[0].contains(lost), "{list:#}");
 

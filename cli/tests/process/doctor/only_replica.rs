@@ -25,7 +25,8 @@ fn only_a_deployment_rolls_out_its_only_replica() {
             .change("Pod", owned("apps/v1", kind, owner));
         let found = Diagnosed::of(&cluster, &[]);
         assert_eq!(found.commands()[0], command);
-        let condition = text(&found.problems()[0]["steps"][0]["makeSure"]);
+        // The first step restores the pool.
+        let condition = text(&found.problems()[0]["steps"][1]["makeSure"]);
         assert_eq!(
             condition.contains(kind),
             kind != "ReplicaSet",
