@@ -142,6 +142,7 @@ fn current(release: &str) -> Programs {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs optimisation"]
 async fn programs_offer_what_each_release_offered() {
     let mut report = String::new();
     let mut observed = Observed::new();

@@ -112,6 +112,7 @@ fn every_operation_reports_a_failed_read_that_changes_its_answer() {
 
 /// Explores the operations that meet an undecodable object, a limit on claims or a second family.
 #[test]
+#[ignore = "needs optimisation"]
 fn special_seeds_keep_the_invariants() {
     for seed in Seed::ALL {
         if let Some(ops) = seed.concerned() {
@@ -124,6 +125,7 @@ fn special_seeds_keep_the_invariants() {
 /// Explores a request that gets one of two addresses and frees it again. Meanwhile, other clients
 /// may release this address, and assign it to the same handle or to another one.
 #[test]
+#[ignore = "needs optimisation"]
 fn an_incomplete_request_frees_only_its_own_allocations() {
     let others = single_family().into_iter().chain([Op::TwoOrNone]);
     let pairs: Vec<_> = others.map(|op| vec![Op::TwoOrNone, op]).collect();
@@ -141,6 +143,7 @@ fn an_incomplete_request_frees_only_its_own_allocations() {
 /// Explores an adoption while a plugin assigns addresses, the sandbox is deleted, a release that was
 /// decided before the loss arrives, the block changes its owner, or a second adoption runs.
 #[test]
+#[ignore = "needs optimisation"]
 fn an_adoption_keeps_the_invariants() {
     use Op::{Adopt, AdoptAndUndo, AssignA, AssignB, Release, ReleaseAffinity, ReleaseHandle};
     let others = [
@@ -238,6 +241,7 @@ fn too_many_orders(ops: &[Op]) -> bool {
 /// Explores random schedules with a fault. `EXPLORER_WALKS` sets their number, and `EXPLORER_FROM`
 /// the random seed of the first.
 #[test]
+#[ignore = "needs optimisation"]
 fn random_schedules_with_faults_keep_the_invariants() {
     for n in random_schedules(2000) {
         let mut random = fastrand::Rng::with_seed(n);

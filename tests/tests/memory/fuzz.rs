@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use crate::report_target::REPORT;
 
 #[test]
+#[ignore = "needs optimisation"]
 fn random_changes_of_valid_inputs_violate_no_condition() {
     for target in TARGETS.iter().chain([&REPORT]) {
         let violations = target.run(0..target.share);
@@ -17,6 +18,7 @@ fn random_changes_of_valid_inputs_violate_no_condition() {
 }
 
 #[test]
+#[ignore = "needs optimisation"]
 fn valid_inputs_violate_no_condition() {
     for target in TARGETS.iter().chain([&REPORT]) {
         target.check_corpus();

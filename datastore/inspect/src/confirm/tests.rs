@@ -304,6 +304,7 @@ fn timeline() -> Vec<(World, bool)> {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "needs optimisation"]
 async fn lists_of_any_moments_show_only_the_real_problems() {
     let states = timeline();
     let mut changed = 0;

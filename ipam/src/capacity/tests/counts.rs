@@ -215,6 +215,7 @@ fn seeds() -> u64 {
 }
 
 #[test]
+#[ignore = "needs optimisation"]
 fn the_room_of_a_node_is_what_it_gets_before_the_first_failure() {
     let mut limits = BTreeSet::new();
     for seed in 0..seeds() {

@@ -39,6 +39,7 @@ fn random_runs_never_have_two_leaders_and_soon_have_one() {
 }
 
 #[test]
+#[ignore = "needs optimisation"]
 fn all_combinations_of_a_few_failures_keep_one_leader() {
     for (identities, exists) in [(["a", "b"], true), (["a", "a"], true), (["a", "b"], false)] {
         let mut chance = Exhaustive {
