@@ -34,5 +34,5 @@ runs:
     - if: inputs.build != ''
       uses: Swatinem/rust-cache@v2
       with:
-        shared-key: ${{ inputs.build }}
+        shared-key: ${{ inputs.build }}-${{ hashFiles('tests/tools/optimised.toml') }}
         cache-on-failure: true

@@ -14,6 +14,7 @@
 //! and the loss of leadership.
 //!
 //! `EXPLORER_WALKS=n` and `EXPLORER_FROM=n` choose the random schedules of both explorers.
+//! Run them with `tests/tools/nextest`, because a plain `cargo test` ignores them.
 
 mod answers;
 pub mod faults;

@@ -97,7 +97,13 @@ fn process(test: &str, folder: &Path) -> Command {
     let mut process = Command::new(std::env::current_exe().expect("a program"));
     process
         // With several threads, the harness would add a line about a slow test to the output.
-        .args([test, "--exact", "--nocapture", "--test-threads=1"])
+        .args([
+            test,
+            "--exact",
+            "--include-ignored",
+            "--nocapture",
+            "--test-threads=1",
+        ])
         .current_dir(folder)
         .env_clear()
         .env("HOME", folder)

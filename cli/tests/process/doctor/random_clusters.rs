@@ -4,6 +4,7 @@
 //! the library, and the test's own record of who uses what decides whether a step did harm,
 //! and whether a cluster may be called healthy.
 //! `ADVICE_SEEDS=n` sets the number of clusters, and `ADVICE_FROM=n` the first seed.
+//! Run them with `tests/tools/nextest`, because a plain `cargo test` ignores the long tests.
 //!
 //! | module | content |
 //! |---|---|
