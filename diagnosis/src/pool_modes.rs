@@ -60,7 +60,7 @@ pub(crate) fn note(facts: &Facts<'_>) -> Option<Problem> {
             "then check again to get the steps for the other pools",
         ));
     }
-    let count = quantity(pools.len(), "pool states", "pools state");
+    let count = quantity(pools.len(), "pool lacks", "pools lack");
     Some(Problem {
         needs_person: false,
         affected: Affected::of(pools.iter().map(|incomplete| incomplete.pool)),
@@ -75,9 +75,9 @@ pub(crate) fn note(facts: &Facts<'_>) -> Option<Problem> {
             ProblemKind::PoolLacksMode,
             Area::Pools,
             Severity::Risk,
-            format!("{count} only one of ipipMode and vxlanMode"),
+            format!("{count} ipipMode or vxlanMode"),
         )
-        .with_detail("this can keep Felix from starting")
+        .with_detail("Felix may fail to start")
     })
 }
 
