@@ -48,7 +48,7 @@ spec:
               type: RuntimeDefault
           containers:
             - name: doctor
-              image: ipam-operator:0.1.6
+              image: ipam-operator:0.1.7
               command: [/usr/local/bin/ipamctl]
               args: [doctor, --output, wide]
               resources:
