@@ -1,5 +1,5 @@
 name: Tools
-description: Adds to a container with Debian and Rust what tests/tools/install needs, and keeps its programs and Cargo's files.
+description: Adds to a container with Debian and Rust what the tests and tests/tools/install need, and keeps the installed programs and Cargo's files.
 
 inputs:
   build:
@@ -13,7 +13,8 @@ runs:
       run: |
         git config --global --add safe.directory "$GITHUB_WORKSPACE"
         apt-get update -qq
-        apt-get install -y -qq --no-install-recommends python3-pip python3-venv
+        # Only `tests/run rest` installs Chromium and jq itself, but parts of the long tier start them too.
+        apt-get install -y -qq --no-install-recommends chromium fonts-dejavu-core jq python3-pip python3-venv
         # Without this, rust-toolchain.toml would replace the container's version by the newest.
         echo "RUSTUP_TOOLCHAIN=$RUST_VERSION" >> "$GITHUB_ENV"
         rustup component add --toolchain "$RUST_VERSION" clippy rustfmt

@@ -133,3 +133,23 @@ fn the_nightly_workflow_runs_the_first_two_commands() {
     let steps = format!("- run: {}\n      - run: {}\n", command(0), command(1));
     assert!(workflow.contains(&steps), "the workflow lacks {steps}");
 }
+
+/// The container lacks these packages, and `tests/run long` does not install them.
+#[test]
+fn the_long_jobs_of_the_nightly_workflow_get_a_browser_and_jq() {
+    let read = |path| std::fs::read_to_string(repo(path)).expect("found");
+    let workflow = read(".github/workflows/nightly.yml");
+    let (_, job) = workflow.split_once("\n  long:\n").expect("a job");
+    let (setup, _) = job.split_once("run: tests/run long").expect("a step");
+    assert!(setup.contains("uses: ./.github/actions/tools\n"), "{setup}");
+
+    let action = read(".github/actions/tools/action.yml");
+    let installed: Vec<&str> = action
+        .lines()
+        .filter_map(|line| line.trim_start().strip_prefix("apt-get install "))
+        .flat_map(str::split_whitespace)
+        .collect();
+    for package in ["chromium", "fonts-dejavu-core", "jq"] {
+        assert!(installed.contains(&package), "the action lacks {package}");
+    }
+}
