@@ -5,6 +5,9 @@ use serde_json::{Map, Value, json};
 /// Colour of ordinary text in the viewer's theme.
 const NEUTRAL: &str = "text";
 const DAY: f64 = 86_400.0;
+/// End of a range without an upper limit. Grafana 10 and 11 compare `null` as 0, so that the range
+/// would match nothing.
+const OPEN_END: f64 = 1e300;
 
 /// The unit, colours and replacement texts of the values of a panel, series or column.
 #[derive(Clone, Debug)]
@@ -128,7 +131,7 @@ impl Format {
     }
 
     fn text_from(mut self, from: f64, text: &str) -> Self {
-        let options = json!({ "from": from, "to": null, "result": { "text": text } });
+        let options = json!({ "from": from, "to": OPEN_END, "result": { "text": text } });
         self.mappings
             .push(json!({ "type": "range", "options": options }));
         self
@@ -154,5 +157,19 @@ impl Format {
             options.insert("decimals".into(), decimals.into());
         }
         options
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_open_range_has_a_numeric_end_beyond_the_largest_pool() {
+        let options = Format::count().options();
+        let range = &options["mappings"][0]["options"];
+        assert_eq!(range["result"]["text"], "> 1 billion");
+        let end = range["to"].as_f64().expect("a number");
+        assert!(end > 2f64.powi(128), "{end}");
     }
 }
