@@ -31,6 +31,8 @@ pub(crate) struct OptOutProblems {
     warnings: Vec<String>,
     /// Why opt-outs of an installed operator may be missing.
     gaps: Vec<String>,
+    /// Whether the configuration file of an installed operator could not be fetched.
+    lacks_file: bool,
     /// Whether an operator without pods would not have been found.
     may_be_stopped: bool,
     /// Whether an operator may exist whose configuration could not be looked for.
@@ -80,6 +82,8 @@ impl OptOutArgs {
             notes: Vec::new(),
             warnings: corrections.collect(),
             gaps: configured.gaps.clone(),
+            lacks_file: installed
+                .is_some_and(|found| found.configs.files.values().any(Result::is_err)),
             may_be_stopped,
             may_miss_operator: self.config.is_none()
                 && (loaded.cluster.is_none() || may_be_stopped),
@@ -254,9 +258,15 @@ impl OptOutProblems {
         if force || self.gaps.is_empty() {
             return Ok(());
         }
+        let role = if self.lacks_file {
+            "If you may not read the operator's ConfigMap, ask for the role ipamctl-operator \
+             (examples/ipamctl/operator-role.yaml). "
+        } else {
+            ""
+        };
         Err(Error::Refused(format!(
-            "{} (add --force to continue with only the known opt-outs, including those from \
-             --config)",
+            "{}. {role}To continue with only the known opt-outs, including those from --config, \
+             add --force, which can affect addresses that the operator protects",
             self.gaps.join("; ")
         )))
     }
