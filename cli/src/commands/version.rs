@@ -112,7 +112,8 @@ fn unknown(e: &dyn std::error::Error) -> String {
 fn cluster_versions(cluster: &ClusterClient) -> Vec<Version> {
     let store = &cluster.store;
     let operator = match cluster.wait(operator_pods(store, None, OPERATOR)) {
-        Ok(pods) if pods.is_empty() => "not installed".into(),
+        // An operator that is installed but stopped has no pods either.
+        Ok(pods) if pods.is_empty() => "no pods".into(),
         Ok(pods) => {
             let images: BTreeSet<String> = pods.into_iter().flat_map(|pod| pod.images).collect();
             images.into_iter().collect::<Vec<_>>().join(", ")
