@@ -85,7 +85,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     ///
     /// After [`Error::NotEmpty`], the owner has the block as before. After [`Error::Conflict`], either
     /// that holds, or the block is released and only the affinity, which another client has changed,
-    /// is left.
+    /// is left. If the outcome of the block's deletion is unknown, the affinity stays marked.
     ///
     /// # Errors
     /// See [`Error`].
@@ -150,16 +150,16 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             },
             None => None,
         };
+        let deleted_revision = collected.is_empty().then(|| block.revision.clone());
         match self.delete_or_disown_block(block, collected).await {
             Ok(done) => {
                 self.delete_affinity(marked, done).await?;
                 Ok(done)
             }
             Err(e) => {
-                // This is safe after an unknown outcome, too: if the write takes effect later, the
-                // affinity has no block and counts as an interrupted claim.
+                let in_doubt = deleted_revision.filter(|_| e.class() == ErrorClass::UnknownOutcome);
                 if let (Some(before), Some(marked)) = (row, marked) {
-                    self.unmark(owner, before, marked).await;
+                    self.unmark(owner, before, marked, in_doubt).await;
                 }
                 Err(e)
             }
@@ -168,13 +168,23 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
 
     /// Gives a marked affinity its former state back, if the owner still has the block. Errors are
     /// ignored: an audit finds the affinity, and the next assignment from the block confirms it.
-    async fn unmark(&self, owner: &Owner, before: Row<AffinityKind>, marked: Row<AffinityKind>) {
+    ///
+    /// While the block has the revision `in_doubt`, a deletion may still take effect. The mark then
+    /// stays, because nobody removes a confirmed affinity, and its node would blackhole the range.
+    async fn unmark(
+        &self,
+        owner: &Owner,
+        before: Row<AffinityKind>,
+        marked: Row<AffinityKind>,
+        in_doubt: Option<Revision>,
+    ) {
         if before.value == marked.value {
             return;
         }
         let block = Table::<BlockKind>::get(&self.store, &marked.cidr()).await;
         if let Ok(Some(block)) = block
             && block.value.belongs_to(owner)
+            && Some(block.revision) != in_doubt
         {
             let row = Row {
                 value: before.value,
@@ -191,7 +201,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             && row.uid == before.uid
             && row.value.state == AffinityState::PendingDeletion
         {
-            self.unmark(owner, before.clone(), row).await;
+            self.unmark(owner, before.clone(), row, None).await;
         }
     }
 

@@ -86,8 +86,8 @@ fn the_next_attempt_completes_an_interrupted_release() {
     assert!(release().is_err_and(|e| e.class() == ErrorClass::UnknownOutcome));
     assert_eq!(
         lab.store.rows::<AffinityKind>()[0].value.state,
-        AffinityState::Confirmed,
-        "the host still has the block"
+        AffinityState::PendingDeletion,
+        "the deletion may still take effect"
     );
     lab.faulty
         .fail(row_name::<BlockKind>(&cidr("10.0.0.0/30")), None);
