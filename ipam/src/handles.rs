@@ -135,7 +135,7 @@ impl Counted {
 
 /// Reason why the count of a handle was not lowered.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-enum CountNotLowered {
+pub(crate) enum CountNotLowered {
     #[error("its IPAMHandle object belongs to handle {0}")]
     Foreign(String),
     #[error("its count for {block} is lower than {released}")]
@@ -302,7 +302,7 @@ fn with_raised_count(
 
 /// Decides how to subtract `counts` from the row of a handle. A row with another UID than `uid`
 /// never had these counts, and is kept.
-fn lower_counts(
+pub(crate) fn lower_counts(
     row: Option<&Row<HandleKind>>,
     uid: &Uid,
     counts: &[(BlockCidr, i64)],

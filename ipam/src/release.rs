@@ -22,6 +22,7 @@
 mod by_handle;
 mod known;
 mod request;
+mod unfinished;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -31,6 +32,8 @@ use futures::{StreamExt, stream, try_join};
 use self::known::Handles;
 pub use self::known::KnownHandles;
 pub use self::request::Release;
+#[doc(hidden)]
+pub use self::unfinished::{HandleProgress, UnfinishedHandle};
 use crate::block::{Block, BlockError, BlockRelease, ReleaseOption, Released, Stale};
 use crate::block_index::BlockIndex;
 use crate::clock::{Clock, round_up};
@@ -44,7 +47,7 @@ use crate::modify::{Change, ModifyError, RETRIES, modify_from};
 use crate::pools::expected_block;
 use crate::store::Datastore;
 use crate::store::{Freshness, Row, StoreError, Table, Uid};
-use crate::{Error, Ipam, Time, TimeDelta};
+use crate::{Error, ErrorClass, Ipam, Time, TimeDelta};
 
 /// Result of a release for one address.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -99,16 +102,49 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         releases: &[Release],
         known: &mut KnownHandles,
     ) -> Result<ReleaseReport, Error> {
+        let (report, _) = self.release_all_of(releases, known, false).await?;
+        Ok(report)
+    }
+
+    /// Releases addresses like [`Ipam::release_ips_with_handles`], for a caller that passes the
+    /// returned handles to [`Ipam::finish_handle`].
+    ///
+    /// That requires the revision of each handle from before the release. So a block is not written
+    /// while the store fails to answer for one of its handles, and a handle is not written while the
+    /// outcome for one of its blocks is unknown.
+    ///
+    /// # Errors
+    /// Those of [`Ipam::release_ips`].
+    // Public only for the other crates of this repository.
+    #[doc(hidden)]
+    pub async fn release_ips_resumably(
+        &self,
+        releases: &[Release],
+        known: &mut KnownHandles,
+    ) -> Result<(ReleaseReport, Vec<UnfinishedHandle>), Error> {
+        self.release_all_of(releases, known, true).await
+    }
+
+    async fn release_all_of(
+        &self,
+        releases: &[Release],
+        known: &mut KnownHandles,
+        is_resumable: bool,
+    ) -> Result<(ReleaseReport, Vec<UnfinishedHandle>), Error> {
         let (config, pools) = try_join!(
             self.get_config(),
             self.list::<PoolKind>((), Freshness::Cached)
         )?;
         let mut report = ReleaseReport::default();
         let by_block = self.group_by_block(releases, &pools, &mut report).await?;
-        let known = self.known_handles(releases, known).await;
-        let writes = by_block
-            .into_iter()
-            .map(|(cidr, request)| self.release_in_block(cidr, request, &config, &known));
+        let mut known = self.known_handles(releases, known).await;
+        if is_resumable {
+            // They are read again, by name.
+            known.retain(|_, read| unanswered(read).is_none());
+        }
+        let writes = by_block.into_iter().map(|(cidr, request)| {
+            self.release_in_block(cidr, request, &config, &known, is_resumable)
+        });
         let results: Vec<BlockResult> = stream::iter(writes)
             .buffered(self.in_flight)
             .collect()
@@ -117,36 +153,45 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         let mut changed = Vec::new();
         for result in results {
             report.outcomes.extend(result.outcomes);
-            if let Some(BlockWrite {
-                counted,
-                owner,
-                rows,
-            }) = result.released
-            {
-                changed.push((result.cidr, owner));
-                let row_of = |handle: &HandleId| rows.get(handle).or_else(|| known.get(handle));
-                add_decrements(&mut decrements, result.cidr, counted, row_of, &mut report);
+            let Some(write) = result.write else {
+                continue;
+            };
+            if write.is_answered {
+                changed.push((write.block, write.owner.clone()));
+            }
+            if write.is_answered || is_resumable {
+                let row_of = |handle: &HandleId| result.rows.get(handle).or(known.get(handle));
+                add_decrements(&mut decrements, &write, row_of, &mut report);
             }
         }
-        self.decrement_handles(decrements, &mut report).await;
+        let unfinished = self.decrement_handles(decrements, &mut report).await;
         report.blocks_kept = self.release_deselected_blocks(changed, &pools).await;
-        Ok(report)
+        Ok((report, unfinished))
     }
 
-    /// Lowers the counts of handles, several at once, and reports those that stay too high.
-    async fn decrement_handles(&self, decrements: Decrements, report: &mut ReleaseReport) {
-        let writes = decrements
-            .into_values()
-            .map(|HandleDecrement { row, counts }| async move {
-                self.decrement_handle(&row, &counts).await
-            });
-        let count_errors: Vec<_> = stream::iter(writes)
+    /// Lowers the counts of handles, several at once. Reports and returns those that stay too high.
+    async fn decrement_handles(
+        &self,
+        decrements: Decrements,
+        report: &mut ReleaseReport,
+    ) -> Vec<UnfinishedHandle> {
+        let writes = decrements.into_values().map(|handle| async move {
+            let error = match handle.certain_counts() {
+                Some(counts) => self.decrement_handle(handle.row(), &counts).await,
+                None => {
+                    let why = "the outcome of the release is unknown".into();
+                    Some((handle.id().clone(), why))
+                }
+            };
+            error.map(|error| (error, handle))
+        });
+        let failures: Vec<_> = stream::iter(writes)
             .buffered(self.in_flight)
             .collect()
             .await;
-        report
-            .handles_behind
-            .extend(count_errors.into_iter().flatten());
+        let (errors, unfinished): (Vec<_>, _) = failures.into_iter().flatten().unzip();
+        report.handles_behind.extend(errors);
+        unfinished
     }
 
     /// Returns the rows of the affected handles as they are before the release.
@@ -274,6 +319,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         request: BlockRequest,
         config: &Config,
         known: &Handles,
+        is_resumable: bool,
     ) -> BlockResult {
         let options = request.options;
         let mut read_block = request.row;
@@ -281,16 +327,23 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         for _ in 0..RETRIES {
             let is_read =
                 |handle: &HandleId| known.contains_key(handle) || rows.contains_key(handle);
-            let decide =
-                |row: Option<&Row<BlockKind>>| self.decide_release(row, &options, config, is_read);
+            let mut write = None;
+            let decide = |row: Option<&Row<BlockKind>>| {
+                let change = self.decide_release(row, &options, config, is_read)?;
+                write = row.and_then(|row| BlockWrite::new(row, &change));
+                Ok(change)
+            };
             match modify_from(&self.store, &cidr, read_block.take(), decide).await {
                 Err(ModifyError::Own(AttemptError::Unread(handles))) => {
                     rows.extend(self.read_handles(handles).await)
                 }
-                done => return block_result(cidr, &options, done, rows),
+                done => return block_result(&options, done, write, rows),
+            }
+            if is_resumable && let Some(e) = rows.values().find_map(unanswered) {
+                return block_result(&options, Err(ModifyError::Read(e.clone())), None, rows);
             }
         }
-        block_result(cidr, &options, Err(ModifyError::TooManyRetries), rows)
+        block_result(&options, Err(ModifyError::TooManyRetries), None, rows)
     }
 
     /// Frees the addresses whose cooldown is over, so that they precede those of a release in the
@@ -333,8 +386,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         if !unread.is_empty() {
             return Err(AttemptError::Unread(unread));
         }
-        let owner = block.owner();
-        Ok(write_or_delete(block, |_| Attempt::Wrote(out, owner)))
+        Ok(write_or_delete(block, |_| Attempt::Wrote(out)))
     }
 }
 
@@ -354,50 +406,78 @@ struct BlockRequest {
     row: Option<Row<BlockKind>>,
 }
 
-/// Result of a release in one block.
-struct BlockResult {
-    cidr: BlockCidr,
-    outcomes: Vec<(IpAddr, Outcome)>,
-    released: Option<BlockWrite>,
+/// Returns the error of a read that may succeed when it is repeated.
+fn unanswered<T>(read: &Result<T, StoreError>) -> Option<&StoreError> {
+    let error = read.as_ref().err()?;
+    (error.class() == ErrorClass::Unavailable).then_some(error)
 }
 
-/// A block that was written: the number of released addresses per handle, the owner of the block,
-/// and the rows of those handles that had to be read for this block.
-struct BlockWrite {
-    counted: BTreeMap<HandleId, i64>,
-    owner: Option<Owner>,
+/// Result of a release in one block.
+struct BlockResult {
+    outcomes: Vec<(IpAddr, Outcome)>,
+    /// The write, if it has or may have taken effect.
+    write: Option<BlockWrite>,
+    /// The rows of those handles that had to be read for this block.
     rows: Handles,
 }
 
-/// Counts to subtract from a handle, and its row as read before the release.
-struct HandleDecrement {
-    row: Row<HandleKind>,
-    counts: Vec<(BlockCidr, i64)>,
+/// A write that releases addresses of a block.
+struct BlockWrite {
+    block: BlockCidr,
+    owner: Option<Owner>,
+    /// The addresses by the handle that counts them.
+    released: BTreeMap<HandleId, Vec<IpAddr>>,
+    deletes_block: bool,
+    /// Whether the store has confirmed the write.
+    is_answered: bool,
+}
+
+impl BlockWrite {
+    /// Describes a change of the block `before`; `None` if nothing is written.
+    fn new(before: &Row<BlockKind>, change: &Change<Block, Attempt>) -> Option<Self> {
+        let (Change::Write(_, Attempt::Wrote(out)) | Change::Delete(Attempt::Wrote(out))) = change
+        else {
+            return None;
+        };
+        let mut released = BTreeMap::<_, Vec<_>>::new();
+        for (ip, result) in &out.results {
+            if *result == Released::Yes
+                && let Ok(entry) = before.value.attributes_of(*ip)
+                && let Some(handle) = entry.handle.as_deref().map(HandleId::new)
+                && out.counts.contains_key(&handle)
+            {
+                released.entry(handle).or_default().push(*ip);
+            }
+        }
+        Some(Self {
+            block: before.key,
+            owner: before.value.owner(),
+            released,
+            deletes_block: matches!(change, Change::Delete(_)),
+            is_answered: false,
+        })
+    }
 }
 
 /// What to subtract from each row of a handle.
-type Decrements = BTreeMap<(HandleId, Uid), HandleDecrement>;
+type Decrements = BTreeMap<(HandleId, Uid), UnfinishedHandle>;
 
 /// Adds the addresses that were released in a block to what is subtracted from their handles.
 /// `row_of` returns a row as read before the release. Reports the handles whose rows could not be
 /// read.
 fn add_decrements<'a>(
     decrements: &mut Decrements,
-    cidr: BlockCidr,
-    released: BTreeMap<HandleId, i64>,
+    write: &BlockWrite,
     row_of: impl Fn(&HandleId) -> Option<&'a Result<Option<Row<HandleKind>>, StoreError>>,
     report: &mut ReleaseReport,
 ) {
-    for (handle, count) in released {
+    for (handle, ips) in &write.released {
+        let handle = handle.clone();
         match row_of(&handle) {
-            Some(Ok(Some(row))) => {
-                let key = (handle, row.uid.clone());
-                let decrement = decrements.entry(key).or_insert_with(|| HandleDecrement {
-                    row: row.clone(),
-                    counts: Vec::new(),
-                });
-                decrement.counts.push((cidr, count));
-            }
+            Some(Ok(Some(row))) => decrements
+                .entry((handle, row.uid.clone()))
+                .or_insert_with(|| UnfinishedHandle::new(row.clone()))
+                .add(write, ips.clone()),
             // A handle without a row has no count to lower.
             Some(Ok(None)) => {}
             Some(Err(e)) => report.handles_behind.push((handle, chain(e))),
@@ -413,7 +493,7 @@ fn add_decrements<'a>(
 enum Attempt {
     NoBlock,
     Nothing(BlockRelease),
-    Wrote(BlockRelease, Option<Owner>),
+    Wrote(BlockRelease),
 }
 
 /// Reason why an attempt released nothing.
@@ -437,36 +517,33 @@ impl From<AttemptError> for Error {
     }
 }
 
-/// Converts the result of an attempt. `rows` are the handles that were read for it.
+/// Converts the result of an attempt. `write` is its last write, and `rows` are the handles that
+/// were read for it.
 fn block_result(
-    cidr: BlockCidr,
     options: &[ReleaseOption],
     done: Result<Attempt, ModifyError<AttemptError>>,
+    write: Option<BlockWrite>,
     rows: Handles,
 ) -> BlockResult {
     let for_all = |outcome: Outcome| options.iter().map(|o| (o.ip, outcome.clone())).collect();
     let outcomes_of = |results: Vec<(IpAddr, Released)>| {
         results.into_iter().map(|(ip, r)| (ip, r.into())).collect()
     };
-    let mut released = None;
-    let outcomes = match done {
-        Ok(Attempt::NoBlock) => for_all(Outcome::AlreadyFree),
-        Ok(Attempt::Nothing(out)) => outcomes_of(out.results),
-        Ok(Attempt::Wrote(BlockRelease { results, counts }, owner)) => {
-            released = Some(BlockWrite {
-                counted: counts,
-                owner,
-                rows,
-            });
-            outcomes_of(results)
-        }
-        Err(ModifyError::Unknown(e)) => for_all(Outcome::Unknown(e)),
-        Err(e) => for_all(Outcome::Failed(e.into())),
+    let answered = |write| BlockWrite {
+        is_answered: true,
+        ..write
+    };
+    let (outcomes, write) = match done {
+        Ok(Attempt::NoBlock) => (for_all(Outcome::AlreadyFree), None),
+        Ok(Attempt::Nothing(out)) => (outcomes_of(out.results), None),
+        Ok(Attempt::Wrote(out)) => (outcomes_of(out.results), write.map(answered)),
+        Err(ModifyError::Unknown(e)) => (for_all(Outcome::Unknown(e)), write),
+        Err(e) => (for_all(Outcome::Failed(e.into())), None),
     };
     BlockResult {
-        cidr,
         outcomes,
-        released,
+        write,
+        rows,
     }
 }
 
