@@ -122,7 +122,7 @@ const PROBLEMS: &[(&str, &str)] = &[
         "a write failed, or an address that you specified was refused or is not allocated. With \
          --all-leaked or --empty-blocks, the status is 2 if a write failed, most nodes are \
          missing, the IPAM configuration is invalid, an object cannot be read, or a pod uses an \
-         address in an empty block",
+         address in an empty or lost block",
     ),
     ("adopt", "an address was refused, or a write failed"),
     ("repair", "a repair failed"),

@@ -6,6 +6,7 @@
 pub mod cancellation;
 pub mod event;
 pub mod guard;
+pub(crate) mod handles;
 pub mod index_repair;
 pub mod recheck;
 pub mod report;
@@ -14,10 +15,10 @@ use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use ipam::affinity::{AffinityRelease, ReleaseConditions};
 use ipam::ids::{BlockCidr, Owner};
 use ipam::model::Config;
-use ipam::{Clock, Datastore, Error, Ipam, KnownHandles, Outcome, Release, Revision, StoreError};
+use ipam::release::UnfinishedHandle;
+use ipam::{Clock, Datastore, Error, Ipam, KnownHandles, Outcome, Release, StoreError};
 use ipam_inspect::recheck::{LiveEvidence, node_is_absent};
 
 use crate::execute::cancellation::{CancellableStore, Cancellation};
@@ -52,6 +53,14 @@ pub struct ActionResult {
     pub evidence: String,
 }
 
+/// The handles of the addresses that a plan releases.
+pub struct Handles<'a> {
+    /// Rows that were read in advance.
+    pub known: &'a mut KnownHandles,
+    /// Receives the handles whose counts stay too high.
+    pub unfinished: Vec<UnfinishedHandle>,
+}
+
 /// Addresses rechecked and released per batch: large enough to list handles once instead of reading
 /// them one by one, small enough that a loss of leadership is noticed in between.
 const RELEASE_BATCH: usize = 2048;
@@ -77,7 +86,7 @@ pub struct Executor<'a, S, C, L, P> {
 impl<S: Datastore, C: Clock, L: Recheck, P: ExecutionGuard> Executor<'_, S, C, L, P> {
     /// Executes the actions of a plan in their order. Releases are batched, so that each block is
     /// written once per batch.
-    pub async fn run(&self, actions: &[Action], known: &mut KnownHandles) -> Vec<ActionResult> {
+    pub async fn run(&self, actions: &[Action], rows: &mut Handles<'_>) -> Vec<ActionResult> {
         let handles: Vec<&Vec<Leaked>> = actions
             .iter()
             .filter_map(|a| {
@@ -97,7 +106,7 @@ impl<S: Datastore, C: Clock, L: Recheck, P: ExecutionGuard> Executor<'_, S, C, L
             rest = later;
             self.guard.beat();
             match self.guard.halt() {
-                None => results.extend(self.release(batch, known).await),
+                None => results.extend(self.release(batch, rows).await),
                 Some(why) => results.extend(refused(batch, why)),
             }
         }
@@ -199,11 +208,7 @@ impl<S: Datastore, C: Clock, L: Recheck, P: ExecutionGuard> Executor<'_, S, C, L
     }
 
     /// Rechecks the handles, and releases those of which every address is confirmed.
-    async fn release(
-        &self,
-        handles: &[&Vec<Leaked>],
-        known: &mut KnownHandles,
-    ) -> Vec<ActionResult> {
+    async fn release(&self, handles: &[&Vec<Leaked>], rows: &mut Handles<'_>) -> Vec<ActionResult> {
         let fresh = LiveEvidence::gather(
             &self.view.cache,
             self.recheck,
@@ -239,7 +244,7 @@ impl<S: Datastore, C: Clock, L: Recheck, P: ExecutionGuard> Executor<'_, S, C, L
             let mut ips = BTreeSet::new();
             let (now, later): (Vec<&Leaked>, _) =
                 confirmed.into_iter().partition(|leak| ips.insert(leak.ip));
-            results.extend(self.release_confirmed(&now, &fresh, known).await);
+            results.extend(self.release_confirmed(&now, &fresh, rows).await);
             confirmed = later;
         }
         results
@@ -250,7 +255,7 @@ impl<S: Datastore, C: Clock, L: Recheck, P: ExecutionGuard> Executor<'_, S, C, L
         &self,
         leaks: &[&Leaked],
         fresh: &LiveEvidence<'_>,
-        known: &mut KnownHandles,
+        rows: &mut Handles<'_>,
     ) -> Vec<ActionResult> {
         let exact: Vec<Release> = leaks.iter().map(|leak| leak.release()).collect();
         let (report, stop) = self
@@ -258,20 +263,21 @@ impl<S: Datastore, C: Clock, L: Recheck, P: ExecutionGuard> Executor<'_, S, C, L
                 |_| true,
                 async |ipam| {
                     ipam.without_cleanup()
-                        .release_ips_with_handles(&exact, known)
+                        .release_ips_resumably(&exact, rows.known)
                         .await
                 },
             )
             .await;
-        // A release that was stopped reports the reason itself.
-        if let Ok(report) = &report
-            && stop.reason().is_none()
-        {
-            for (handle, error) in &report.handles_behind {
-                tracing::warn!(%handle, error, "count of the handle not lowered");
+        let outcomes = report.map(|(report, unfinished)| {
+            // A release that was stopped reports the reason itself.
+            if stop.reason().is_none() {
+                for (handle, error) in &report.handles_behind {
+                    tracing::warn!(%handle, error, "count of the handle not lowered");
+                }
             }
-        }
-        let outcomes = report.map(|report| report.outcomes);
+            rows.unfinished.extend(unfinished);
+            report.outcomes
+        });
         let mut results = Vec::new();
         for leak in leaks {
             let done = refusal_if_stopped(release_outcome(&outcomes, leak.ip), &stop);
@@ -280,8 +286,8 @@ impl<S: Datastore, C: Clock, L: Recheck, P: ExecutionGuard> Executor<'_, S, C, L
         results
     }
 
-    /// Runs an action that takes several writes. Once begun, only the loss of leadership or a
-    /// shutdown stops the action halfway.
+    /// Runs an action that takes several writes. Once begun, only the loss of leadership stops the
+    /// action halfway, or a shutdown before its block is written.
     async fn run_to_end(
         &self,
         action: impl AsyncFnOnce(&Ipam<CancellableStore<S>, &C>) -> ActionOutcome,
@@ -380,26 +386,12 @@ async fn release_block<S: Datastore, C: Clock>(
     block: BlockCidr,
     observed: &Observed,
 ) -> ActionOutcome {
-    let conditions = match observed {
-        Observed::EmptyBlock { seq } => ReleaseConditions {
-            must_be_empty: true,
-            seq: Some(*seq),
-            row: None,
-        },
-        Observed::RowOnly { revision } => ReleaseConditions {
-            must_be_empty: true,
-            seq: None,
-            row: Some(Revision(revision.as_ref().into())),
-        },
-    };
     match ipam
-        .release_block_affinity(&Owner::Host(node.into()), block, conditions)
+        .release_block_affinity(&Owner::Host(node.into()), block, observed.conditions())
         .await
     {
-        Ok(AffinityRelease::Block | AffinityRelease::Ownership | AffinityRelease::Row) => {
-            ActionOutcome::Completed(Vec::new())
-        }
-        Ok(AffinityRelease::Nothing | AffinityRelease::NotOurs) => ActionOutcome::AlreadyDone,
+        Ok(done) if observed.is_removed_by(done) => ActionOutcome::Completed(Vec::new()),
+        Ok(_) => ActionOutcome::AlreadyDone,
         Err(Error::NotEmpty(_) | Error::Conflict) => ActionOutcome::Refused(Refusal::Conflict),
         Err(e) => ActionOutcome::Failed(e),
     }

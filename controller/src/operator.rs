@@ -3,6 +3,7 @@
 
 use std::collections::VecDeque;
 use std::pin::{Pin, pin};
+use std::sync::Arc;
 use std::time::Duration;
 
 use chrono::TimeDelta;
@@ -17,6 +18,7 @@ use crate::clocks::{Now, agrees, pause};
 use crate::config::{IndexRepairMode, OperatorConfig};
 use crate::execute::event::ActionEvent;
 use crate::execute::guard::{ExecutionGuard, NoopGuard};
+use crate::execute::handles::finish_handles;
 use crate::execute::index_repair::IndexRepair;
 use crate::execute::recheck::Recheck;
 use crate::execute::report::PassReport;
@@ -281,6 +283,7 @@ impl Operator {
         loop {
             context.observer.status.step("draining");
             if context.observer.status.stopping() {
+                self.finish_last_handles(ipam, context).await;
                 return Ended::Stopped;
             }
             let now = context.clocks.both();
@@ -319,6 +322,20 @@ impl Operator {
                 done.next_due
             };
             self.wait(source, context, due).await;
+        }
+    }
+
+    /// Makes a last attempt for each unfinished handle, because no other process knows them.
+    async fn finish_last_handles<S: Datastore, C: Clock>(
+        &mut self,
+        ipam: &Ipam<S, C>,
+        context: &RunContext,
+    ) {
+        if self.policy().writes() && self.view.gate().is_ok() {
+            let now = context.clocks.both().steady;
+            let unfinished = Arc::make_mut(&mut self.ledger.unfinished);
+            unfinished.make_due(now);
+            finish_handles(unfinished, ipam, &context.guard(), now).await;
         }
     }
 

@@ -16,6 +16,7 @@
 //! node.
 
 mod action;
+mod affinities;
 mod aliases;
 mod blocks;
 pub(crate) mod brake;
@@ -31,11 +32,12 @@ use ipam_accounting::Evidence;
 use ipam_accounting::Time;
 use ipam_accounting::facts::NodeId;
 use ipam_accounting::inventory::{BlockId, BlockOwner, Dirty};
+pub use ipam_inspect::empty_blocks::Observed;
 use ipam_inspect::release_rules::{Judged, ReleaseRules};
 use ipnet::IpNet;
 use rustc_hash::FxHashSet;
 
-pub use self::action::{Action, Leaked, Observed, Plan};
+pub use self::action::{Action, Leaked, Plan};
 use self::leaks::ReleaseUnit;
 use crate::clocks::Now;
 use crate::state::ledger::{Ledger, Target, TimerKey};
@@ -85,13 +87,20 @@ pub(crate) fn advance(
 }
 
 /// Returns the monotonic time at which something is due next: the end of a wait, the end of a pod
-/// that is being deleted, or the next releases that the rate limit allows.
+/// that is being deleted, the next releases that the rate limit allows, or the correction of a
+/// handle.
 pub(crate) fn next_due(view: &View, ledger: &Ledger, now: Now, policy: &Policy) -> Option<Time> {
     let finishes = policy
         .server_time(now)
         .zip(view.cache.next_finish())
         .and_then(|(server, at)| now.steady.checked_add_signed(at - server));
-    let times = [ledger.timers.next(), finishes, ledger.backlog.next_due()];
+    let corrections = ledger.unfinished.next_due().filter(|_| policy.writes());
+    let times = [
+        ledger.timers.next(),
+        finishes,
+        ledger.backlog.next_due(),
+        corrections,
+    ];
     times.into_iter().flatten().min()
 }
 
@@ -183,6 +192,7 @@ impl<'a> Planner<'a> {
                 departed.push((name, node));
             } else {
                 self.release_empty_blocks(name, node);
+                self.finish_interrupted_releases(name, node);
             }
         }
         for (name, node) in departed {

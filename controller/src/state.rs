@@ -21,6 +21,7 @@ pub mod sources;
 pub(crate) mod strangers;
 pub(crate) mod tally;
 pub mod unallocated;
+pub(crate) mod unfinished;
 pub mod view;
 
 pub use ipam_inspect::opt_outs;

@@ -89,8 +89,9 @@ pub struct ReleaseArgs {
     #[arg(long)]
     pub all_leaked: bool,
 
-    /// Release the empty blocks of deleted nodes so that other nodes can claim them. If most nodes
-    /// (and at least two) are missing, their blocks are not released.
+    /// Release the empty blocks of deleted nodes so that other nodes can claim them, and finish
+    /// such releases that were interrupted. If most nodes (and at least two) are missing, their
+    /// blocks are not released.
     #[arg(long, conflicts_with_all = ["addresses", "ip", "from_report", "unowned", "selection"])]
     pub empty_blocks: bool,
 

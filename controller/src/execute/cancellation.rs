@@ -3,11 +3,14 @@
 //! One call of the library may write many objects, which takes long on a slow API server. When the
 //! operator loses leadership, or learns of a change that the plan did not allow for, the remaining
 //! writes must not happen. A cancelled write has a definite outcome: nothing was written.
+//!
+//! The handles and affinities of a block that was already written are the exception, also at a
+//! shutdown. They are finished for as long as the replica leads.
 
 use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use ipam::model::{BlockKind, HandleKind};
+use ipam::model::{AffinityKind, BlockKind, HandleKind};
 use ipam::store::{Freshness, Kind, Listing, Row, Scanned, StoreError, Table};
 use ipam::{Clock, Datastore, Error, ErrorClass, Ipam};
 
@@ -20,8 +23,10 @@ pub(crate) struct Cancellation(Arc<Mutex<State>>);
 #[derive(Debug, Default)]
 struct State {
     why: Option<Refusal>,
-    /// Whether a block was written. Its handles may then still count addresses that are released.
+    /// Whether a block was written. Its handles and its affinity may then be out of date.
     wrote_block: bool,
+    /// Whether another replica may be the leader by now.
+    is_deposed: bool,
 }
 
 impl Cancellation {
@@ -66,6 +71,7 @@ impl Cancellation {
             if state.why.is_none() {
                 state.why = guard.halt().filter(|why| counts(*why));
             }
+            state.is_deposed |= state.why.is_some() && !guard.leads();
             drop(state);
             work.as_mut().poll(context)
         })
@@ -84,18 +90,12 @@ pub(crate) struct CancellableStore<S> {
 impl<S> CancellableStore<S> {
     fn check<K: Kind>(&self) -> Result<(), StoreError> {
         let state = self.stop.state();
-        match state.why {
-            None => Ok(()),
-            // Handles must still be updated after their addresses were released from a block,
-            // unless another replica may be the leader by now.
-            Some(why)
-                if why != Refusal::NotLeader
-                    && K::NAME == HandleKind::NAME
-                    && state.wrote_block =>
-            {
-                Ok(())
-            }
-            Some(_) => Err(StoreError::Cancelled),
+        let follows_block = [HandleKind::NAME, AffinityKind::NAME].contains(&K::NAME);
+        let is_finishing = follows_block && state.wrote_block && !state.is_deposed;
+        if state.why.is_none() || is_finishing {
+            Ok(())
+        } else {
+            Err(StoreError::Cancelled)
         }
     }
 
@@ -155,6 +155,7 @@ mod tests {
     use ipam::{Block, Config, Handle, HandleId, MemStore};
 
     use super::*;
+    use crate::execute::tests::Halting;
 
     fn stopped(why: Refusal) -> (MemStore, CancellableStore<MemStore>) {
         let store = MemStore::new();
@@ -225,7 +226,8 @@ mod tests {
                 Block::new(cidr, None, 0).expect("a block"),
             ))
             .expect("written");
-            stopped.stop.state().why = Some(why);
+            let guard = Halting::new(why, || true);
+            block_on(stopped.stop.watch(&guard, |_| true, async {}));
             assert_eq!(
                 block_on(Table::<HandleKind>::get(&stopped, &HandleId::new("h"))).is_ok(),
                 follow

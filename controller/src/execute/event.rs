@@ -189,7 +189,10 @@ impl ActionEvent {
                 departed,
             } => {
                 let why = match (departed, observed) {
-                    (false, _) => "empty for the leak grace period, and the node has another block",
+                    (false, Observed::EmptyBlock { .. }) => {
+                        "empty for the leak grace period, and the node has another block"
+                    }
+                    (false, Observed::RowOnly { .. }) => "left behind by an interrupted release",
                     (true, Observed::EmptyBlock { .. }) => "empty, and the node was deleted",
                     (true, Observed::RowOnly { .. }) => {
                         "affinity without a block, and the node was deleted"

@@ -29,6 +29,11 @@ pub trait ExecutionGuard: Sync {
     fn halt(&self) -> Option<Refusal> {
         None
     }
+    /// Returns whether no other replica can be the leader. While that holds, even a halted execution
+    /// finishes the handles and affinities of the blocks that it has written.
+    fn leads(&self) -> bool {
+        self.halt() != Some(Refusal::NotLeader)
+    }
 }
 
 /// The releases that follow.

@@ -1,6 +1,9 @@
 //! Audits of blocks, handles and affinities: the findings of the last audit, and the repair of
 //! those that may be repaired.
 //!
+//! Half-deleted affinities and empty blocks are removed even if findings are only reported, because
+//! that finishes a release which has begun. No watch shows them, so no pass can do it.
+//!
 //! # Why audits are not incremental
 //!
 //! Handles are not watched. There may be a million, and only audits, undecodable blocks and large
@@ -21,17 +24,20 @@ use std::net::IpAddr;
 use chrono::TimeDelta;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use ipam::audit::{AnyFinding, AnyFindingKind, AuditSnapshot, Finding, SubjectRow};
+use ipam::audit::{AnyFinding, AnyFindingKind, AuditSnapshot, Finding, FindingKind, SubjectRow};
+use ipam::model::BlockKind;
 use ipam::repair::Repaired;
-use ipam::{Clock, Datastore, Error, Ipam, StoreError};
-use ipam_accounting::Time;
+use ipam::store::Table;
+use ipam::{Block, BlockCidr, Clock, Datastore, Error, Ipam, Owner, StoreError};
+use ipam_accounting::{Inventory, Time};
+use ipam_inspect::empty_blocks::keeps_all_blocks;
 
 use crate::clocks::Now;
 use crate::config::IndexRepairMode;
 use crate::execute::cancellation::Cancellation;
 use crate::execute::guard::{ExecutionGuard, Refusal};
 use crate::state::conflicts::address_of;
-use crate::state::opt_outs::ActiveOptOuts;
+use crate::state::opt_outs::{ActiveOptOuts, OptOutKind};
 use crate::state::policy::Policy;
 use crate::state::sources::UpdateSource;
 use crate::state::view::View;
@@ -191,7 +197,7 @@ impl IndexRepair {
         let waits = self
             .findings
             .iter()
-            .filter(|(f, _)| repair == IndexRepairMode::Repair && repairable(f))
+            .filter(|(f, _)| is_repaired(f, repair))
             .map(|(_, since)| *since + policy.limits.grace)
             .filter(|at| *at > now);
         self.next = waits.chain([now + interval]).min();
@@ -208,47 +214,50 @@ impl IndexRepair {
         now: Time,
     ) -> Vec<Finding> {
         let grace = policy.limits.grace;
-        if repair != IndexRepairMode::Repair || !policy.writes() || grace <= TimeDelta::zero() {
+        if !policy.writes() || grace <= TimeDelta::zero() {
             return Vec::new();
         }
         let opt_outs = ActiveOptOuts::new(&view.cache, &view.annotated, &policy.opt_outs);
         let old = self
             .findings
             .iter()
-            .filter(|(f, since)| repairable(f) && now - **since >= grace);
+            .filter(|(f, since)| is_repaired(f, repair) && now - **since >= grace);
         let old = old.filter_map(|(f, _)| f.to_basic());
-        old.filter(|f| !opt_outs.keeps(f)).collect()
+        old.filter(|f| !opt_outs.keeps(f) && !is_release_held(f, &view.cache))
+            .collect()
     }
 
     /// Repairs findings for a few seconds, and leaves the rest for the next pass. Findings that
-    /// were repaired, or whose objects have changed, are removed.
+    /// were repaired, or whose objects have changed, are removed. `must_keep` judges half-deleted
+    /// blocks, whose content is not known before.
     pub async fn repair<S: Datastore, C: Clock>(
         &mut self,
         due: Vec<Finding>,
+        must_keep: impl Fn(&Block) -> bool,
         ipam: &Ipam<S, C>,
         guard: &impl ExecutionGuard,
         now: Time,
     ) -> Repairs {
         let mut repairs = Repairs::default();
         let start = guard.seconds();
-        let stop = Cancellation::default();
-        let ipam = stop.over(ipam);
         for finding in due {
             guard.beat();
             if guard.halt().is_some() || guard.seconds() - start >= REPAIR_SECONDS {
                 repairs.unfinished = true;
                 break;
             }
-            let deleted = finding.deleted_block();
+            let deleted = finding.deleted_block().or(half_deleted_block(&finding));
             if deleted.is_some_and(|block| !guard.reported(block).is_empty()) {
                 continue;
             }
             let key = AnyFinding::from(finding.clone());
+            let stop = Cancellation::default();
+            let ipam = stop.over(ipam);
             match stop
                 .watch(
                     guard,
                     |why| why == Refusal::NotLeader,
-                    ipam.repair(&finding),
+                    repair_unless_kept(&ipam, &finding, &must_keep),
                 )
                 .await
             {
@@ -275,8 +284,76 @@ impl IndexRepair {
     }
 }
 
-fn repairable(finding: &AnyFinding) -> bool {
-    finding.subject.is_some()
+/// Returns whether findings like this one are repaired in a mode.
+fn is_repaired(finding: &AnyFinding, mode: IndexRepairMode) -> bool {
+    let Some(subject) = &finding.subject else {
+        return false;
+    };
+    match mode {
+        IndexRepairMode::Repair => true,
+        IndexRepairMode::Report => {
+            finding.kind.basic() == Some(FindingKind::HalfDeleted)
+                && !matches!(subject.row, SubjectRow::Handle(..))
+        }
+        IndexRepairMode::Off => false,
+    }
+}
+
+/// Returns the object of a finding about a half-deleted one.
+fn half_deleted(finding: &Finding) -> Option<&SubjectRow> {
+    let subject = finding.subject.as_ref()?;
+    (finding.kind == FindingKind::HalfDeleted).then_some(&subject.row)
+}
+
+fn half_deleted_block(finding: &Finding) -> Option<BlockCidr> {
+    match half_deleted(finding)? {
+        SubjectRow::Block(cidr) => Some(*cidr),
+        SubjectRow::Affinity(..) | SubjectRow::Handle(..) => None,
+    }
+}
+
+/// Returns whether a half-deleted block or affinity stays for a reason that keeps empty blocks.
+fn is_release_held(finding: &Finding, cache: &Inventory) -> bool {
+    match half_deleted(finding) {
+        Some(SubjectRow::Affinity(Owner::Host(node), _)) if keeps_all_blocks(cache, node) => true,
+        Some(SubjectRow::Affinity(_, cidr) | SubjectRow::Block(cidr)) => {
+            cache.holds.block(cidr.net())
+        }
+        Some(SubjectRow::Handle(..)) | None => false,
+    }
+}
+
+/// Returns whether a half-deleted block stays because of its content or its node.
+pub(crate) fn keeps_half_deleted(
+    block: &Block,
+    view: &View,
+    mode: IndexRepairMode,
+    policy: &Policy,
+) -> bool {
+    let opt_outs = ActiveOptOuts::new(&view.cache, &view.annotated, &policy.opt_outs);
+    let is_kept_by_node = match block.owner() {
+        Some(Owner::Host(node)) => {
+            keeps_all_blocks(&view.cache, &node) || opt_outs.object(OptOutKind::Node, &node)
+        }
+        _ => false,
+    };
+    is_kept_by_node || (mode != IndexRepairMode::Repair && !block.is_empty())
+}
+
+/// Repairs a finding. The repair requires the revision of the finding, so it cannot delete another
+/// state of a half-deleted block than the one that `must_keep` has judged.
+async fn repair_unless_kept<S: Datastore, C: Clock>(
+    ipam: &Ipam<S, C>,
+    finding: &Finding,
+    must_keep: impl Fn(&Block) -> bool,
+) -> Result<Repaired, Error> {
+    if let Some(cidr) = half_deleted_block(finding) {
+        let row = Table::<BlockKind>::half_deleted_row(ipam.store(), &cidr).await?;
+        if row.is_some_and(|row| must_keep(&row.value)) {
+            return Ok(Repaired::NoRule);
+        }
+    }
+    ipam.repair(finding).await
 }
 
 #[cfg(test)]

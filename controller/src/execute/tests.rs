@@ -41,7 +41,11 @@ fn execute(
         config,
         guard,
     };
-    block_on(execution.run(actions, &mut KnownHandles::default()))
+    let mut handles = Handles {
+        known: &mut KnownHandles::default(),
+        unfinished: Vec::new(),
+    };
+    block_on(execution.run(actions, &mut handles))
 }
 
 fn outcomes(results: Vec<ActionResult>) -> Vec<ActionOutcome> {

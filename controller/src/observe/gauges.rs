@@ -10,9 +10,10 @@ use ipam_accounting::facts::NodeId;
 use ipam_accounting::inventory::{BlockOwner, CachedBlock, NO_POOL, Slot};
 use ipam_accounting::schedule::{HeldBy, LeakState, Member, NodeState, departed};
 use ipam_accounting::tracker::{Counts, PoolId};
-use ipam_accounting::{Evidence as _, Time, Verdict, VerdictKind, judge};
+use ipam_accounting::{Evidence as _, Inventory, Time, Verdict, VerdictKind, judge};
 use ipam_diagnosis::used_without_pool;
 use ipam_inspect::block_limit::nodes_at_limit;
+use ipam_inspect::empty_blocks::{Kept, affinities_without_block, obstacle, obstacle_of_affinity};
 use ipam_inspect::release_rules::AnyLeakState;
 use ipam_metrics::{Samples, further as series};
 use ipnet::IpNet;
@@ -102,7 +103,7 @@ impl<'a> Gauges<'a> {
     pub(super) fn departed_nodes(&self) -> impl Iterator<Item = NodeId> {
         let cache = &self.view.cache;
         let nodes = cache.concerned_nodes();
-        nodes.filter(|node| cache.node(*node).is_absent())
+        nodes.filter(|node| cache.node(*node).is_absent() && !only_serves_others(cache, *node))
     }
 
     fn opt_outs(&self) -> ActiveOptOuts<'_> {
@@ -349,6 +350,19 @@ impl<'a> Gauges<'a> {
             ..member
         }
     }
+}
+
+/// Returns whether all that remains of a departed node are blocks whose addresses are used
+/// elsewhere. Nothing is to be cleaned up for as long as those addresses live.
+fn only_serves_others(cache: &Inventory, node: NodeId) -> bool {
+    let is_used = |kept| matches!(kept, Some(Kept::Allocated | Kept::Reported));
+    let mut blocks = cache
+        .owned_blocks(node)
+        .filter_map(|(_, id)| cache.block(id));
+    cache.allocations_of(node).next().is_none()
+        && blocks.all(|block| is_used(obstacle(cache, block)))
+        && affinities_without_block(cache, node)
+            .all(|(cidr, _)| is_used(obstacle_of_affinity(cache, cidr)))
 }
 
 /// Returns the metric label of the reason for which a handle is kept.

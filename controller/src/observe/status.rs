@@ -378,6 +378,10 @@ impl ExecutionGuard for Status {
     fn halt(&self) -> Option<Refusal> {
         (self.stopping() || !self.leadership.active()).then_some(Refusal::NotLeader)
     }
+
+    fn leads(&self) -> bool {
+        self.leadership.active()
+    }
 }
 
 #[cfg(test)]

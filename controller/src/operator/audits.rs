@@ -13,7 +13,7 @@ use chrono::TimeDelta;
 use futures::{FutureExt as _, TryFutureExt as _};
 use ipam::audit::{AnyFinding, AssignerHints, AuditSnapshot, Severity};
 use ipam::error::chain;
-use ipam::{Clock, Datastore, ErrorClass, Ipam, StoreError};
+use ipam::{Block, Clock, Datastore, ErrorClass, Ipam, StoreError};
 use ipam_accounting::Time;
 use ipam_client::KubeStore;
 use ipam_client::networks::default_network;
@@ -27,7 +27,7 @@ use tokio::time::timeout;
 use crate::clocks::Now;
 use crate::config::IndexRepairMode;
 use crate::execute::guard::ExecutionGuard;
-use crate::execute::index_repair::{IndexRepair, Repairs};
+use crate::execute::index_repair::{IndexRepair, Repairs, keeps_half_deleted};
 use crate::observe::Observer;
 use crate::operator::Operator;
 use crate::operator::context::RunContext;
@@ -301,12 +301,11 @@ impl Operator {
         guard: &impl ExecutionGuard,
         now: Time,
     ) -> Repairs {
-        let due = self.index_repair.due_repairs(
-            &self.view,
-            self.config.index_repair,
-            &self.policy(),
-            now,
-        );
+        let mode = self.config.index_repair;
+        let policy = self.policy();
+        let due = self
+            .index_repair
+            .due_repairs(&self.view, mode, &policy, now);
         if due.is_empty() {
             return Repairs::default();
         }
@@ -314,7 +313,11 @@ impl Operator {
         let ipam = ipam.with_cooldown_collection(self.clocks_agree());
         let interrupts =
             Interrupts::new(guard, &self.view, source).with_every_state(self.tenancies.is_some());
-        let repairs = self.index_repair.repair(due, &ipam, &interrupts, now).await;
+        let must_keep = |block: &Block| keeps_half_deleted(block, &self.view, mode, &policy);
+        let repairs = self
+            .index_repair
+            .repair(due, must_keep, &ipam, &interrupts, now)
+            .await;
         interrupts
             .into_updates()
             .iter()
@@ -322,7 +325,7 @@ impl Operator {
         // Rows that failed to be repaired, or that changed in the meantime, are audited again soon.
         if repairs.stale > 0 {
             self.index_repair
-                .postpone(now + self.policy().limits.grace.min(AUDIT_RETRY));
+                .postpone(now + policy.limits.grace.min(AUDIT_RETRY));
         } else if !repairs.failed.is_empty() {
             self.index_repair.postpone(now + AUDIT_RETRY);
         }

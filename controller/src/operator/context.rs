@@ -142,4 +142,8 @@ impl ExecutionGuard for LoopGuard<'_> {
                 .then_some(Refusal::Outdated)
         })
     }
+
+    fn leads(&self) -> bool {
+        self.status.leads()
+    }
 }

@@ -4,7 +4,7 @@
 //! The executor stops before its next batch if leadership, the configuration, the state of the
 //! datastore or an opt-out has changed, or if an address that is being released is reported as in
 //! use. It still lowers the handles of the addresses that it has released, unless it has lost
-//! leadership or is stopping.
+//! leadership.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -267,6 +267,10 @@ impl<P: ExecutionGuard, S: UpdateSource> ExecutionGuard for Interrupts<'_, P, S>
         self.inner
             .halt()
             .or_else(|| self.upset().then_some(Refusal::Outdated))
+    }
+
+    fn leads(&self) -> bool {
+        self.inner.leads()
     }
 }
 

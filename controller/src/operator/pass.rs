@@ -14,9 +14,10 @@ use tracing::field::Empty;
 use crate::clocks::Now;
 use crate::execute::event::{ActionEvent, ReleaseDetails};
 use crate::execute::guard::{ExecutionGuard, Refusal};
+use crate::execute::handles::finish_handles;
 use crate::execute::recheck::Recheck;
 use crate::execute::report::{Failure, PassReport};
-use crate::execute::{ActionOutcome, ActionResult, Executor};
+use crate::execute::{ActionOutcome, ActionResult, Executor, Handles};
 use crate::operator::decisions::confirm_contradictions;
 use crate::operator::history;
 use crate::plan::brake::is_counted_by_brake;
@@ -89,8 +90,14 @@ impl<S: Datastore, C: Clock, L: Recheck, P: ExecutionGuard> Pass<'_, S, C, L, P>
         };
         if policy.writes() {
             history::record(self.view, self.ledger, &plan.actions, policy, now);
+            if self.ledger.unfinished.next_due().is_some() {
+                let unfinished = Arc::make_mut(&mut self.ledger.unfinished);
+                unfinished.note_emptied(&self.view.cache);
+                finish_handles(unfinished, self.ipam, self.guard, now.steady).await;
+                report.next_due = next_due(self.view, self.ledger, now, policy);
+            }
             if !plan.actions.is_empty() {
-                let results = self.execute(&plan, policy, &config).await;
+                let results = self.execute(&plan, policy, &config, now).await;
                 record_results(results, self.view, self.ledger, now, &mut report);
                 history::record(self.view, self.ledger, &[], policy, now);
                 report.next_due = next_due(self.view, self.ledger, now, policy);
@@ -135,13 +142,14 @@ impl<S: Datastore, C: Clock, L: Recheck, P: ExecutionGuard> Pass<'_, S, C, L, P>
         plan: &Plan,
         policy: &Policy,
         config: &Config,
+        now: Now,
     ) -> Vec<ActionResult> {
         // A successor must know of these releases, whenever this process ends.
         self.ledger.journal.flush().await;
-        let handles = Arc::make_mut(&mut self.ledger.handles);
+        let known = Arc::make_mut(&mut self.ledger.handles);
         // One list of handles serves all batches of this pass, and the next passes.
         let planned = plan.actions.iter().flat_map(Action::leaks);
-        handles.expect(planned.chain(&plan.soon).map(Leaked::release).collect());
+        known.expect(planned.chain(&plan.soon).map(Leaked::release).collect());
         let ipam = &self.ipam.with_cooldown_collection(policy.in_step);
         self.guard.step("executing");
         let executor = Executor {
@@ -151,7 +159,13 @@ impl<S: Datastore, C: Clock, L: Recheck, P: ExecutionGuard> Pass<'_, S, C, L, P>
             config,
             guard: self.guard,
         };
-        executor.run(&plan.actions, handles).await
+        let mut handles = Handles {
+            known,
+            unfinished: Vec::new(),
+        };
+        let results = executor.run(&plan.actions, &mut handles).await;
+        Arc::make_mut(&mut self.ledger.unfinished).add(handles.unfinished, now.steady);
+        results
     }
 }
 
@@ -382,7 +396,7 @@ fn record_actions_on_block(
     }
 }
 
-/// Records an action for a departed node whose target is not a block. The watch shows the effect of
+/// Records an action for a node whose target is not a block. The watch shows the effect of
 /// a successful action; a failed one is retried.
 fn record_action_for_node(
     node: &str,

@@ -9,6 +9,7 @@ use ipam_accounting::facts::EntryFingerprint;
 use ipam_accounting::inventory::AllocRef;
 use ipam_accounting::judge::Leak;
 use ipam_accounting::schedule::Wait;
+use ipam_inspect::empty_blocks::Observed;
 use ipnet::IpNet;
 
 use crate::state::ledger::Order;
@@ -110,32 +111,6 @@ impl Action {
         match self.order() {
             (3, node, ..) => (3, node, false, None),
             order => order,
-        }
-    }
-}
-
-/// The observed state of a block or affinity that is to be released. The release is refused if this
-/// state has changed.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Observed {
-    /// The block is empty.
-    EmptyBlock {
-        /// Sequence number of the block.
-        seq: i64,
-    },
-    /// The node has an affinity for the block, but the block does not exist or has another owner.
-    RowOnly {
-        /// Revision of the affinity.
-        revision: Box<str>,
-    },
-}
-
-impl Observed {
-    /// Returns the sequence number of the block, or 0 if there is no block.
-    pub(crate) fn seq(&self) -> i64 {
-        match self {
-            Observed::EmptyBlock { seq } => *seq,
-            Observed::RowOnly { .. } => 0,
         }
     }
 }

@@ -5,7 +5,7 @@ use ipam::ids::BlockCidr;
 use ipam_accounting::Time;
 use ipam_accounting::facts::NodeId;
 use ipam_accounting::inventory::{BlockId, CachedBlock, RowState};
-use ipam_inspect::empty_blocks::{obstacle, old_enough_at};
+use ipam_inspect::empty_blocks::{keeps_all_blocks, obstacle, old_enough_at};
 use ipnet::IpNet;
 
 use super::{Action, Observed, Planner};
@@ -89,10 +89,8 @@ impl Planner<'_> {
             .owned_blocks(node)
             .map(|(cidr, id)| OwnedBlock::new(view, node, cidr, id))
             .collect();
-        // A node whose object could not be decoded, or that is being migrated, keeps all blocks.
-        let is_steady = view.cache.node_facts(node).is_some_and(|f| !f.migrating);
         let has_spare = owned.len() > 1 || owned.iter().any(|block| block.is_useless);
-        if !has_spare || !is_steady {
+        if !has_spare || keeps_all_blocks(&view.cache, name) {
             for block in &owned {
                 self.ledger.empties.remove(&block.cidr);
             }

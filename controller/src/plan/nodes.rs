@@ -1,20 +1,15 @@
 //! Clean-up of departed nodes.
 
-use chrono::TimeDelta;
 use ipam_accounting::facts::{NodeId, OwnerClass};
-use ipam_accounting::inventory::{AllocRef, BlockOwner, CachedBlock};
+use ipam_accounting::inventory::{AllocRef, CachedBlock};
 use ipam_accounting::schedule::{NodeState, departed};
-use ipam_inspect::empty_blocks::obstacle;
+use ipam_inspect::empty_blocks::{affinities_without_block, obstacle};
 use ipam_inspect::release_rules::Decision;
 use rustc_hash::FxHashSet;
 
 use super::leaks::ReleaseUnit;
 use super::{Action, Observed, Planner};
 use crate::state::ledger::{Target, TimerKey};
-
-/// Delay before an affinity is checked again that is kept because a pod or node reports an address
-/// of its block.
-const REPORTED_RECHECK: TimeDelta = TimeDelta::minutes(1);
 
 /// Blocks or affinities of a departed node: how many exist, and how many of them are planned for
 /// release.
@@ -72,7 +67,7 @@ impl Planner<'_> {
             }
         }
         let blocks = self.release_blocks_of_departed(name, node);
-        let affinities = self.release_affinities_of_departed(name, node);
+        let affinities = self.release_affinities_of_departed(node);
         let is_all_planned =
             blocks.planned == blocks.found && affinities.planned == affinities.found;
         // In audit mode nothing is released, so this step never becomes possible.
@@ -109,55 +104,27 @@ impl Planner<'_> {
 
     /// Plans to release the affinities of a departed node for blocks that do not exist or have
     /// another owner.
-    fn release_affinities_of_departed(&mut self, name: &str, node: NodeId) -> Progress {
+    fn release_affinities_of_departed(&mut self, node: NodeId) -> Progress {
         let view = self.view;
         let mut progress = Progress::default();
-        for (cidr, row) in view.cache.rows(node) {
-            if view
-                .cache
-                .block_of(cidr)
-                .is_some_and(|(_, block)| block.owner == BlockOwner::Host(node))
-            {
-                continue;
-            }
+        for (cidr, row) in affinities_without_block(&view.cache, node) {
             progress.found += 1;
-            // An empty block without an owner is deleted together with the affinity.
-            let needed = |block: &CachedBlock| {
-                block.owner == BlockOwner::Nobody && view.cache.needs_block(block)
-            };
-            if view
-                .cache
-                .block_of(cidr)
-                .is_some_and(|(_, block)| needed(block))
-            {
-                self.ledger
-                    .timers
-                    .lower(TimerKey::Node(node), self.now + REPORTED_RECHECK);
-            } else if !view.cache.holds.block(cidr)
-                && !self.defer_node_if_settling(
-                    &Target::Row(name.into(), cidr),
-                    &row.revision,
-                    node,
-                )
-            {
+            if self.release_affinity(node, cidr, row, true) {
                 progress.planned += 1;
-                self.release_block(
-                    name,
-                    cidr,
-                    Observed::RowOnly {
-                        revision: row.revision.clone(),
-                    },
-                    true,
-                );
             }
         }
         progress
     }
 
-    /// Returns whether an object of a departed node must not be touched yet, because the watch has
-    /// not shown the last write, or because a failed action is in backoff. Schedules another check
-    /// of the node in that case.
-    fn defer_node_if_settling(&mut self, target: &Target, revision: &str, node: NodeId) -> bool {
+    /// Returns whether an object of a node must not be touched yet, because the watch has not shown
+    /// the last write, or because a failed action is in backoff. Schedules another check of the node
+    /// in that case.
+    pub(super) fn defer_node_if_settling(
+        &mut self,
+        target: &Target,
+        revision: &str,
+        node: NodeId,
+    ) -> bool {
         let until = self.ledger.acted_on(target, revision, self.now);
         if let Some(until) = until {
             self.ledger.timers.lower(TimerKey::Node(node), until);

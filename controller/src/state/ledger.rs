@@ -32,6 +32,7 @@ use crate::state::history::Journal;
 use crate::state::outstanding::Outstanding;
 use crate::state::rate::Bucket;
 use crate::state::tally::Tally;
+use crate::state::unfinished::UnfinishedHandles;
 use crate::state::view::View;
 
 /// A map whose clones share their content.
@@ -86,7 +87,7 @@ pub struct EmptyBlock {
 pub enum Target {
     /// A block.
     Block(IpNet),
-    /// The affinity of a departed node for a block that does not exist or has another owner.
+    /// The affinity of a node for a block that does not exist or has another owner.
     Row(Box<str>, IpNet),
     /// The remaining affinities of a departed node.
     Host(Box<str>),
@@ -147,7 +148,7 @@ pub struct Ledger {
     leaks: SharedMap<IpNet, BTreeMap<u16, LeakEntry>>,
     /// Spare empty blocks of nodes that own further blocks.
     pub empties: OrdMap<IpNet, EmptyBlock>,
-    /// Timers of blocks and departed nodes.
+    /// Timers of blocks and nodes.
     pub timers: Timers,
     /// Actions on blocks. They are kept apart from the others, which every pass visits.
     written: SharedMap<Target, Acted>,
@@ -165,6 +166,8 @@ pub struct Ledger {
     pub(crate) backlog: Backlog,
     /// Handles that are released next.
     pub handles: Arc<KnownHandles>,
+    /// Handles whose counts are still to be lowered.
+    pub(crate) unfinished: Arc<UnfinishedHandles>,
     /// State of the circuit breaker.
     pub brake: Brake,
     /// Leaks that the circuit breaker still expects to be released.
@@ -210,7 +213,7 @@ pub struct Totals {
 }
 
 /// Returns the backoff after a number of consecutive failures: 2 s, doubled with each failure.
-fn retry_after(failures: u32) -> TimeDelta {
+pub(super) fn retry_after(failures: u32) -> TimeDelta {
     let pauses = ExponentialBuilder::default()
         .with_min_delay(FIRST_RETRY)
         .with_max_delay(LONGEST_RETRY)

@@ -12,6 +12,7 @@ mod dump;
 mod events;
 mod exposure;
 mod image;
+mod interrupted;
 mod live;
 mod lost_events;
 mod million;

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
-use ipam::model::{BlockKind, ClusterInfo, ClusterKind, HandleKind};
+use ipam::model::{AffinityKind, AffinityState, BlockKind, ClusterInfo, ClusterKind, HandleKind};
 use ipam::store::{Extra, Revision, Row, Uid};
 use ipam::{BlockCidr, Ipam, MemStore};
 use ipam_accounting::facts::{Lookup, PodFacts};
@@ -257,13 +257,61 @@ async fn locking_the_datastore_stops_further_releases() {
 }
 
 #[tokio::test]
-async fn shutdown_stops_all_writes() {
+async fn shutdown_writes_no_further_block_but_finishes_the_handles() {
     let (config, clocks) = (without_limits(), RealClocks::starting_at(None));
     let mut context = context(config.clone(), Leadership::alone(clocks), clocks);
     let status = context.observer.status.clone();
     let store = step_with_write_hook(move |_| status.stop(), config, Some(&mut context)).await;
     assert_eq!(allocated(&store), ips([8, 9, 12, 13]));
-    assert_eq!(handles(&store).len(), 8, "handles are not written either");
+    assert_eq!(handles(&store), ["h12", "h13", "h8", "h9"]);
+}
+
+/// The shutdown begins while the first of two blocks is deleted.
+#[tokio::test]
+async fn shutdown_finishes_the_affinity_of_a_deleted_block() {
+    let config = without_limits();
+    let script = "node a\npool p 10.0.0.0/16\ndatastore ready\n\
+        block 10.0.0.0/30 gone\nblock 10.0.0.4/30 gone";
+    let (store, mut feed, mut operator) = cluster(script, &config);
+    let clocks = RealClocks::starting_at(None);
+    let mut context = context(config, Leadership::alone(clocks), clocks);
+    let status = context.observer.status.clone();
+    let faulty = Faulty::new(store.clone());
+    let first: BlockCidr = "10.0.0.0/30".parse().expect("a block");
+    faulty.after_write(row_name::<BlockKind>(&first), move |_| status.stop());
+    let ipam = Ipam::new(faulty, clocks);
+    operator
+        .passes(&ipam, &NoRecheck, &mut feed, &mut context)
+        .await;
+    let second: BlockCidr = "10.0.0.4/30".parse().expect("a block");
+    let blocks = store.rows::<BlockKind>().into_iter().map(|row| row.key);
+    assert_eq!(blocks.collect::<Vec<_>>(), [second]);
+    let affinities = store.rows::<AffinityKind>();
+    let affinities = affinities.iter().map(|row| (row.key.1, row.value.state));
+    assert_eq!(
+        affinities.collect::<Vec<_>>(),
+        [(second, AffinityState::Confirmed)]
+    );
+}
+
+/// The reply to the write of a block is lost, and the shutdown begins before the next pass.
+#[tokio::test]
+async fn shutdown_corrects_the_handles_that_an_earlier_write_has_left() {
+    let config = without_limits();
+    let (store, mut feed, mut operator) = cluster(LEAKS, &config);
+    let clocks = RealClocks::starting_at(None);
+    let mut context = context(config, Leadership::alone(clocks), clocks);
+    let status = context.observer.status.clone();
+    let faulty = Faulty::new(store.clone());
+    let first = row_name::<BlockKind>(&"10.0.0.0/30".parse().expect("a block"));
+    faulty.lose_answer(first.clone());
+    faulty.after_write(first, move |_| status.stop());
+    let ipam = Ipam::new(faulty, clocks).with_in_flight(1);
+    operator
+        .passes(&ipam, &NoRecheck, &mut feed, &mut context)
+        .await;
+    assert_eq!(allocated(&store), ips([4, 5, 8, 9, 12, 13]));
+    assert_eq!(handles(&store), ["h12", "h13", "h4", "h5", "h8", "h9"]);
 }
 
 /// A guard whose clock advances by two seconds at every reading, and which permits a limited number

@@ -42,7 +42,8 @@ pub use self::procedure::{Adopted, BlockResult, Outcome, Report, adopt};
 pub use self::review::{FindingReview, Reviewed, review};
 pub use self::second_read::{confirm, plan};
 pub use self::survey::{
-    Survey, case_in_any_pool, case_of, case_of_finding, needs_rows, pool_of, survey, survey_of,
+    Survey, case_in_any_pool, case_of, case_of_finding, is_lost_in_use, needs_rows, pool_of,
+    survey, survey_of,
 };
 pub use self::users::{Found, MAX_READ_BY_NAME, Users, Wanted};
 

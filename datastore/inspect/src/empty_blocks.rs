@@ -1,4 +1,4 @@
-//! Decides whether an empty block may be released.
+//! Decides whether an empty block may be released, or an affinity that a release has left behind.
 //!
 //! The planner of the operator and `ipamctl release --empty-blocks` both use these rules. The
 //! operator waits where a departure is suspect; `ipamctl` keeps such blocks.
@@ -6,17 +6,68 @@
 use std::fmt;
 
 use chrono::TimeDelta;
+use ipam::affinity::{AffinityRelease, ReleaseConditions};
 use ipam::assign::MIN_CLAIM_AGE;
+use ipam::{BlockCidr, Revision};
 use ipam_accounting::facts::{NodeId, OwnerClass};
-use ipam_accounting::inventory::{CachedBlock, Slot, Trust};
+use ipam_accounting::inventory::{AffinityRow, BlockOwner, CachedBlock, RowState, Slot, Trust};
 use ipam_accounting::judge::node_of_pod;
 use ipam_accounting::schedule::{GracePeriods, NodeState, departed};
 use ipam_accounting::{Evidence as _, Inventory, Time};
 use ipnet::IpNet;
 
+use crate::adoption::is_lost_in_use;
 use crate::departures::mass_departure;
 use crate::opt_outs::ActiveOptOuts;
 use crate::release_rules::{Obstacle, ReleaseRules};
+
+/// The observed state of a block or affinity that is to be released. The release is refused if this
+/// state has changed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Observed {
+    /// The block is empty.
+    EmptyBlock {
+        /// Sequence number of the block.
+        seq: i64,
+    },
+    /// The node has an affinity for the block, but the block does not exist or has another owner.
+    RowOnly {
+        /// Revision of the affinity.
+        revision: Box<str>,
+    },
+}
+
+impl Observed {
+    /// Returns the sequence number of the block, or 0 if there is no block.
+    pub fn seq(&self) -> i64 {
+        match self {
+            Self::EmptyBlock { seq } => *seq,
+            Self::RowOnly { .. } => 0,
+        }
+    }
+
+    /// Returns the conditions under which the library releases exactly this state.
+    pub fn conditions(&self) -> ReleaseConditions {
+        let (seq, row) = match self {
+            Self::EmptyBlock { seq } => (Some(*seq), None),
+            Self::RowOnly { revision } => (None, Some(Revision(revision.as_ref().into()))),
+        };
+        ReleaseConditions {
+            must_be_empty: true,
+            seq,
+            row,
+        }
+    }
+
+    /// Returns whether a release with these [conditions](Self::conditions) has removed the object.
+    pub fn is_removed_by(&self, done: AffinityRelease) -> bool {
+        match done {
+            AffinityRelease::Block | AffinityRelease::Ownership | AffinityRelease::Row => true,
+            AffinityRelease::NotOurs => matches!(self, Self::RowOnly { .. }),
+            AffinityRelease::Nothing => false,
+        }
+    }
+}
 
 /// What keeps a block with its node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -86,6 +137,44 @@ pub fn obstacle(cache: &Inventory, block: &CachedBlock) -> Option<Kept> {
     }
 }
 
+/// Returns the affinities of a node for blocks that do not exist, or that it does not own.
+pub fn affinities_without_block(
+    cache: &Inventory,
+    node: NodeId,
+) -> impl Iterator<Item = (IpNet, &AffinityRow)> {
+    let is_owner = move |cidr: IpNet| {
+        let block = cache.block_of(cidr);
+        block.is_some_and(|(_, block)| block.owner == BlockOwner::Host(node))
+    };
+    cache.rows(node).filter(move |(cidr, _)| !is_owner(*cidr))
+}
+
+/// Returns what keeps the affinity of a node that does not own the block, whatever the state of
+/// that node is.
+pub fn obstacle_of_affinity(cache: &Inventory, cidr: IpNet) -> Option<Kept> {
+    let is_needed = match cache.block_of(cidr) {
+        // An empty block without an owner is deleted together with the affinity.
+        Some((_, block)) => block.owner == BlockOwner::Nobody && cache.needs_block(block),
+        // Adoption reads the owner and the size of a lost block from its affinity.
+        None => BlockCidr::new(cidr).is_ok_and(|cidr| is_lost_in_use(cache, cidr)),
+    };
+    if is_needed {
+        Some(Kept::Reported)
+    } else {
+        cache.holds.block(cidr).then_some(Kept::Quarantine)
+    }
+}
+
+/// Returns whether a node keeps all its blocks and affinities, because it is being migrated, or
+/// because an object that concerns it cannot be decoded.
+pub fn keeps_all_blocks(cache: &Inventory, name: &str) -> bool {
+    if !cache.has_node(name) {
+        return cache.holds.node(name);
+    }
+    let facts = cache.node_id(name).and_then(|node| cache.node_facts(node));
+    facts.is_none_or(|facts| facts.migrating)
+}
+
 /// Returns what a block contains that is not empty.
 fn content(block: &CachedBlock) -> Kept {
     let is_reserved = |slot: &Slot| slot.class() == OwnerClass::Windows;
@@ -101,15 +190,15 @@ pub fn old_enough_at(block: &CachedBlock) -> Option<Time> {
     block.claim_time?.checked_add_signed(MIN_CLAIM_AGE)
 }
 
-/// A block without allocations whose Node does not exist.
+/// A block without allocations whose Node does not exist, or what is left of such a block.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EmptyBlock {
     /// The block.
     pub cidr: IpNet,
     /// The node that owns it.
     pub node: String,
-    /// Sequence number at which the block was judged.
-    pub seq: i64,
+    /// State in which the block was judged.
+    pub observed: Observed,
     /// What keeps the block; `None` if it may be released.
     pub kept: Option<Kept>,
 }
@@ -138,6 +227,16 @@ impl EmptyBlocks {
 ///
 /// The caller checks that the IPAM configuration is valid.
 pub fn of_deleted_nodes(cache: &Inventory, opt_outs: ActiveOptOuts<'_>) -> EmptyBlocks {
+    let mut blocks = with_marked_affinities(cache, opt_outs);
+    blocks
+        .0
+        .retain(|block| matches!(block.observed, Observed::EmptyBlock { .. }));
+    blocks
+}
+
+/// Works like [`of_deleted_nodes`], but also judges the affinities that interrupted releases have
+/// left of their blocks.
+pub fn with_marked_affinities(cache: &Inventory, opt_outs: ActiveOptOuts<'_>) -> EmptyBlocks {
     let rules = ReleaseRules::new(cache, opt_outs, TimeDelta::zero());
     let knows_pods = cache.completeness().pods == Trust::Full && !cache.empty_kinds().pods;
     let together = mass_departure(cache).len();
@@ -165,12 +264,22 @@ pub fn of_deleted_nodes(cache: &Inventory, opt_outs: ActiveOptOuts<'_>) -> Empty
             blocks.push(EmptyBlock {
                 cidr,
                 node: cache.node_text(node).into(),
-                seq: block.seq,
+                observed: Observed::EmptyBlock { seq: block.seq },
                 kept: kept.or_else(|| just_claimed(block, cache.time())),
             });
         }
+        let marked = affinities_without_block(cache, node)
+            .filter(|(_, row)| row.state == RowState::PendingDeletion);
+        blocks.extend(marked.map(|(cidr, row)| EmptyBlock {
+            cidr,
+            node: cache.node_text(node).into(),
+            observed: Observed::RowOnly {
+                revision: row.revision.clone(),
+            },
+            kept: of_node.or(obstacle_of_affinity(cache, cidr)).or(of_cluster),
+        }));
     }
-    blocks.sort_by_key(|block| block.cidr);
+    blocks.sort_by(|a, b| (a.cidr, &a.node).cmp(&(b.cidr, &b.node)));
     EmptyBlocks(blocks)
 }
 

@@ -16,7 +16,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 
 use ipam::Owner;
-use ipam::audit::{Finding, SubjectRow};
+use ipam::audit::{Finding, FindingKind, SubjectRow};
 use ipam_accounting::facts::{NodeId, OwnerClass};
 use ipam_accounting::inventory::{BlockOwner, CachedBlock, Slot};
 use ipam_accounting::set::{AddrSet, Ranges};
@@ -29,6 +29,7 @@ use ipnet::IpNet;
 pub use self::effects::{KeepingEntry, OptOutEffects};
 pub use self::review::{OptOutReview, OptOutWarning};
 pub use self::settings::OptOutSettings;
+use crate::adoption::is_lost_in_use;
 
 /// Opt-outs from the configuration, by name and by address.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -360,6 +361,13 @@ impl<'a> ActiveOptOuts<'a> {
         }
         match finding.subject.as_ref().map(|subject| &subject.row) {
             None => false,
+            // The cache does not have a half-deleted block.
+            Some(SubjectRow::Block(cidr))
+                if finding.kind == FindingKind::HalfDeleted
+                    && is_lost_in_use(self.cache, *cidr) =>
+            {
+                true
+            }
             Some(SubjectRow::Affinity(Owner::Host(node), cidr)) => {
                 self.rows(&[cidr.net()], Some(node))
             }

@@ -30,9 +30,9 @@ struct Faults {
     races: BTreeMap<BlockCidr, Row<BlockKind>>,
     /// Blocks that another client writes immediately before the next update through this store.
     lost: BTreeMap<String, BlockCidr>,
-    /// Actions of another client immediately after the next update of a row.
+    /// Actions of another client immediately after the next update or deletion of a row.
     after_write: BTreeMap<String, Write>,
-    /// Rows whose next update takes effect without an answer.
+    /// Rows whose next update or deletion takes effect without an answer.
     unanswered: BTreeSet<String>,
     /// Writes of another client immediately before the next scan of a kind.
     before_scan: BTreeMap<&'static str, Write>,
@@ -169,12 +169,12 @@ impl Faulty {
             .insert(row_name::<BlockKind>(&block), block);
     }
 
-    /// Loses the answer to the next update of a row, which takes effect.
+    /// Loses the answer to the next update or deletion of a row, which takes effect.
     pub fn lose_answer(&self, row: String) {
         self.faults().unanswered.insert(row);
     }
 
-    /// Runs an action immediately after the next update of a row.
+    /// Runs an action immediately after the next update or deletion of a row.
     pub fn after_write(&self, row: String, then: impl FnOnce(&MemStore) + Send + 'static) {
         self.faults().after_write.insert(row, Box::new(then));
     }
@@ -226,6 +226,16 @@ impl Faulty {
         let once = faults.once.remove(&row_name::<K>(key));
         once.or_else(|| faults.lasting(&row_name::<K>(key)))
             .map_or(Ok(()), Err)
+    }
+
+    /// Returns the answer to a write that was made, after the actions that follow it.
+    fn answer<T>(&self, row: &str, written: Result<T, StoreError>) -> Result<T, StoreError> {
+        let then = self.faults().after_write.remove(row);
+        then.into_iter().for_each(|then| then(&self.store));
+        if self.faults().unanswered.remove(row) {
+            return Err(StoreError::Unavailable("no answer".into()));
+        }
+        written
     }
 
     fn check_reading(&self, row: &str) -> Result<(), StoreError> {
@@ -300,18 +310,14 @@ impl<K: StoredKind> Table<K> for Faulty {
         self.lose_race::<K>(&row.key);
         let name = row_name::<K>(&row.key);
         let written = Table::<K>::update(&self.store, row).await;
-        let then = self.faults().after_write.remove(&name);
-        then.into_iter().for_each(|then| then(&self.store));
-        if self.faults().unanswered.remove(&name) {
-            return Err(StoreError::Unavailable("no answer".into()));
-        }
-        written
+        self.answer(&name, written)
     }
 
     async fn delete(&self, row: &Row<K>) -> Result<(), StoreError> {
         let_others_go().await;
         self.check::<K>(&row.key)?;
-        Table::<K>::delete(&self.store, row).await
+        let deleted = Table::<K>::delete(&self.store, row).await;
+        self.answer(&row_name::<K>(&row.key), deleted)
     }
 
     async fn scan(&self, each: &mut (dyn FnMut(Scanned<K>) + Send)) -> Result<(), StoreError> {

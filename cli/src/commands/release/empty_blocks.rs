@@ -1,21 +1,21 @@
-//! The option `--empty-blocks`: releases the empty blocks of deleted nodes.
+//! The option `--empty-blocks`: releases the empty blocks of deleted nodes, and the affinities that
+//! interrupted releases have left of such blocks.
 //!
 //! # Guarantees
 //!
-//! * [`of_deleted_nodes`] decides, by the rules of the operator.
+//! * [`with_marked_affinities`] decides, by the rules of the operator.
 //! * The node is read again immediately before each write, and must still be absent.
 //! * The write takes effect only on a block that is unchanged since the user saw it.
 
 use std::collections::BTreeMap;
 
-use ipam::affinity::{AffinityRelease, ReleaseConditions};
 use ipam::error::chain;
 use ipam::{BlockCidr, MonotonicClock, Owner};
 use ipam_accounting::plural::quantity;
 use ipam_inspect::client::like_calico;
-use ipam_inspect::empty_blocks::{EmptyBlock, Kept, of_deleted_nodes};
+use ipam_inspect::empty_blocks::{EmptyBlock, Kept, Observed, with_marked_affinities};
 use ipam_inspect::recheck::{ClusterRecheck, node_is_absent};
-use ipam_objects::names::cidr_name;
+use ipam_objects::names::{affinity_name, cidr_name};
 use ipnet::IpNet;
 
 use super::events::Events;
@@ -31,9 +31,6 @@ use crate::user::confirmed;
 /// an address of the next ones. Each block takes several requests.
 const BATCH: usize = 50;
 
-/// Why a block is released.
-const REASON: &str = "it is empty, and its node does not exist";
-
 /// Runs the command on the objects that were read at `read_at`.
 pub(super) fn run(
     args: &ReleaseArgs,
@@ -41,7 +38,7 @@ pub(super) fn run(
     read_at: &MonotonicClock,
 ) -> Result<CommandResult, Error> {
     let not_judged = loaded.not_judged(&["Node", "IPAMBlock"]);
-    let blocks = of_deleted_nodes(&loaded.cache, loaded.active_opt_outs());
+    let blocks = with_marked_affinities(&loaded.cache, loaded.active_opt_outs());
     if let Some(missing) = blocks.mass_departure() {
         note(format_args!(
             "note: {missing} nodes are missing, including most of the nodes that own blocks. This \
@@ -58,7 +55,7 @@ pub(super) fn run(
         }
     }
     if args.write.dry_run || candidates.is_empty() {
-        results.extend(all_with(&candidates, ReleaseStatus::WouldRelease, REASON));
+        results.extend(all_with(&candidates, ReleaseStatus::WouldRelease));
         return render_results(args, results, &not_judged);
     }
     if !args.write.yes && !ask_to_release(args, &candidates)? {
@@ -70,13 +67,21 @@ pub(super) fn run(
         // The results so far must not be lost.
         let rest = &candidates[results.len() - kept..];
         let why = format!("not released: {}", chain(&e));
-        results.extend(all_with(rest, ReleaseStatus::Failed, &why));
+        results.extend(
+            rest.iter()
+                .map(|block| result(block, ReleaseStatus::Failed, &why)),
+        );
     }
     render_results(args, results, &not_judged)
 }
 
 fn result(block: &EmptyBlock, status: ReleaseStatus, reason: impl Into<String>) -> ReleaseResult {
-    let object = format!("ipamblock/{}", cidr_name(block.cidr));
+    let object = match block.observed {
+        Observed::EmptyBlock { .. } => format!("ipamblock/{}", cidr_name(block.cidr)),
+        Observed::RowOnly { .. } => {
+            format!("blockaffinity/{}", affinity_name(&block.node, block.cidr))
+        }
+    };
     ReleaseResult {
         owner: Some(block.node.clone()),
         node: Some(block.node.clone()),
@@ -84,9 +89,19 @@ fn result(block: &EmptyBlock, status: ReleaseStatus, reason: impl Into<String>) 
     }
 }
 
-fn all_with(blocks: &[EmptyBlock], status: ReleaseStatus, reason: &str) -> Vec<ReleaseResult> {
-    let results = blocks.iter().map(|block| result(block, status, reason));
-    results.collect()
+/// Returns why a block or affinity is released.
+fn reason(block: &EmptyBlock) -> &'static str {
+    match block.observed {
+        Observed::EmptyBlock { .. } => "it is empty, and its node does not exist",
+        Observed::RowOnly { .. } => "its block was released, and its node does not exist",
+    }
+}
+
+fn all_with(blocks: &[EmptyBlock], status: ReleaseStatus) -> Vec<ReleaseResult> {
+    blocks
+        .iter()
+        .map(|block| result(block, status, reason(block)))
+        .collect()
 }
 
 /// Returns the result for a block that has changed since it was judged, which needs no attention.
@@ -117,7 +132,7 @@ fn refusal(loaded: &Loaded, block: &EmptyBlock) -> Option<ReleaseResult> {
 
 /// Shows what is to be released, and returns whether the user agrees.
 fn ask_to_release(args: &ReleaseArgs, candidates: &[EmptyBlock]) -> Result<bool, Error> {
-    let rows = all_with(candidates, ReleaseStatus::Leaked, REASON);
+    let rows = all_with(candidates, ReleaseStatus::Leaked);
     note_lines(&table(&rows, &Screen::of(&args.output)));
     let blocks = quantity(rows.len(), "block", "blocks");
     confirmed(&format!("Release {blocks}?"))
@@ -156,11 +171,14 @@ fn release_batch(
     cluster: &ClusterClient,
     batch: &[EmptyBlock],
 ) -> Vec<ReleaseResult> {
-    let judged = of_deleted_nodes(&loaded.cache, loaded.active_opt_outs());
-    let current: BTreeMap<IpNet, &EmptyBlock> =
-        judged.0.iter().map(|block| (block.cidr, block)).collect();
-    let release_if_free = |seen: &EmptyBlock| match current.get(&seen.cidr) {
-        Some(block) if block.node == seen.node && block.seq == seen.seq => {
+    let judged = with_marked_affinities(&loaded.cache, loaded.active_opt_outs());
+    let current: BTreeMap<(IpNet, &String), &EmptyBlock> = judged
+        .0
+        .iter()
+        .map(|block| ((block.cidr, &block.node), block))
+        .collect();
+    let release_if_free = |seen: &EmptyBlock| match current.get(&(seen.cidr, &seen.node)) {
+        Some(block) if block.observed == seen.observed => {
             refusal(loaded, block).unwrap_or_else(|| release(loaded, cluster, block))
         }
         _ => changed(seen),
@@ -182,19 +200,14 @@ fn release(loaded: &Loaded, cluster: &ClusterClient, block: &EmptyBlock) -> Rele
         let reason = "the node has returned, or could not be read again";
         return result(block, ReleaseStatus::Refused, reason);
     }
-    let conditions = ReleaseConditions {
-        must_be_empty: true,
-        seq: Some(block.seq),
-        row: None,
-    };
+    let conditions = block.observed.conditions();
     let ipam = like_calico(cluster.store.clone(), loaded.clock());
     let owner = Owner::Host(block.node.clone());
     match cluster.wait(ipam.release_block_affinity(&owner, cidr, conditions)) {
-        Ok(AffinityRelease::Block | AffinityRelease::Ownership | AffinityRelease::Row) => {
-            result(block, ReleaseStatus::Released, REASON)
+        Ok(done) if block.observed.is_removed_by(done) => {
+            result(block, ReleaseStatus::Released, reason(block))
         }
-        Ok(AffinityRelease::Nothing | AffinityRelease::NotOurs)
-        | Err(ipam::Error::NotEmpty(_) | ipam::Error::Conflict) => changed(block),
+        Ok(_) | Err(ipam::Error::NotEmpty(_) | ipam::Error::Conflict) => changed(block),
         Err(e) => result(block, ReleaseStatus::Failed, chain(&e)),
     }
 }

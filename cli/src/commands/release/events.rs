@@ -120,14 +120,14 @@ fn reference(version: &str, kind: &str, name: &str) -> ObjectReference {
 /// Returns the text of an event, which names as many objects as fit.
 fn summary(user: &str, released: &[&ReleaseResult]) -> String {
     let user: String = user.chars().take(LONGEST_USER).collect();
-    // The results of one call are all addresses, all blocks or all handles.
+    // The results of one call are all addresses, all handles, or blocks and their affinities.
     let are_all = |kind: &str| released.iter().all(|row| row.object.starts_with(kind));
     let objects = if are_all("ip/") {
         quantity(released.len(), "address", "addresses")
-    } else if are_all("ipamblock/") {
-        quantity(released.len(), "empty block", "empty blocks")
-    } else {
+    } else if are_all("ipamhandle/") {
         quantity(released.len(), "handle", "handles")
+    } else {
+        quantity(released.len(), "empty block", "empty blocks")
     };
     let mut text = format!("{user} released {objects} with ipamctl");
     let room = LONGEST_NOTE - format!(" and {} more", released.len()).len();

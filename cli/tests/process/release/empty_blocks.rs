@@ -203,3 +203,33 @@ fn explain_says_what_keeps_an_empty_block_or_how_to_release_it() {
         assert!(words(&out).contains(want), "{out}{err}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "needs tests/tools"]
+async fn marked_affinities_of_deleted_nodes_are_deleted_unless_their_range_is_in_use() {
+    let mut cluster = with_nodes(10).pod("old", "a", "10.1.0.17");
+    for (node, start, state) in [
+        ("marked", 0, "pendingDeletion"),
+        ("claims", 8, "pending"),
+        ("lost", 16, "pendingDeletion"),
+        ("a", 24, "pendingDeletion"),
+    ] {
+        let cidr = format!("10.1.0.{start}/29");
+        let spec = json!({"cidr": cidr, "node": node, "state": state, "deleted": "false"});
+        cluster = cluster.calico("BlockAffinity", &format!("{node}-10-1-0-{start}-29"), spec);
+    }
+    let lab = lab(cluster).await;
+    let text = words(&lab.session(&[RELEASE]));
+    assert_eq!(
+        in_legacy(&lab, "blockaffinities").await,
+        ["10.1.0.8/29", "10.1.0.16/29", "10.1.0.24/29"],
+        "{text}"
+    );
+    for want in [
+        "blockaffinity/marked-10-1-0-0-29 released",
+        "blockaffinity/lost-10-1-0-16-29 refused",
+        "[exit status 2]",
+    ] {
+        assert!(text.contains(want), "{want}: {text}");
+    }
+}

@@ -4,7 +4,6 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use futures::executor::block_on;
 use ipam::MemStore;
-use ipam::model::BlockKind;
 use ipam_tests::script::start;
 
 use super::*;
@@ -63,7 +62,7 @@ fn repair(guard: &impl ExecutionGuard) -> (Repairs, Vec<String>) {
     let due = due(minute(15));
     assert_eq!(due.len(), 3);
     let ipam = Ipam::new(store.clone(), SimClock::new(minute(15)));
-    let repairs = block_on(audits.repair(due, &ipam, guard, minute(15)));
+    let repairs = block_on(audits.repair(due, |_| false, &ipam, guard, minute(15)));
     assert_eq!(audits.findings().count(), 3 - repairs.done.len());
     let blocks = store.rows::<BlockKind>();
     let left = blocks.iter().map(|row| row.key.to_string()).collect();

@@ -201,6 +201,11 @@ pub fn needs_rows(cache: &Inventory, subject: &FindingSubject) -> bool {
         SubjectRow::Affinity(_, cidr) => std::slice::from_ref(cidr),
         SubjectRow::Block(_) => return false,
     };
+    blocks.iter().any(|cidr| is_lost_in_use(cache, *cidr))
+}
+
+/// Returns whether a block is missing while addresses of it are in use.
+pub fn is_lost_in_use(cache: &Inventory, cidr: BlockCidr) -> bool {
     let needs_allocation = |pod| match cache.pod(pod) {
         Lookup::Seen(facts) => !facts.sandbox.as_ref().is_some_and(|s| s.bypasses_ipam),
         Lookup::Absent | Lookup::Unsure => true,
@@ -209,12 +214,10 @@ pub fn needs_rows(cache: &Inventory, subject: &FindingSubject) -> bool {
         (cache.reporters(ip).any(needs_allocation) || !cache.node_reporters(ip).is_empty())
             && cache.blocks_with(ip).next().is_none()
     };
-    let mut lost = blocks.iter().filter(|b| cache.block_of(b.net()).is_none());
-    lost.any(|cidr| {
-        (0..cidr.size())
+    cache.block_of(cidr.net()).is_none()
+        && (0..cidr.size())
             .filter_map(|n| cidr.ip(n))
             .any(is_unprotected)
-    })
 }
 
 /// Returns whether an allocated address has one user, who owns it. That is true of nearly all.
