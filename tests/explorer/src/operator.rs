@@ -11,7 +11,7 @@
 //! is allocated to this pod, that no excluded address was released, and that a replica writes only
 //! with the lease and with complete lists. A restarted replica must spare the nodes that were absent
 //! at its start for a grace period. At the end of each schedule, the disturbances end, and every
-//! leak must be reclaimed.
+//! leak must be reclaimed. No affinity or handle of a released block or address may remain either.
 //!
 //! # Assumptions
 //!

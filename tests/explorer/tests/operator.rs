@@ -45,6 +45,8 @@ scenario_tests! {
     fn nothing_is_written_until_all_watches_are_synced: Watch;
     #[ignore = "needs optimisation"]
     fn returning_node_keeps_its_block: ReturningNode;
+    #[ignore = "needs optimisation"]
+    fn release_of_a_spare_block_leaves_no_affinity: SpareBlock;
     fn pods_that_vanish_by_mistake_keep_their_addresses: VanishedPods;
     #[ignore = "needs optimisation"]
     fn nodes_that_vanish_by_mistake_keep_their_addresses: VanishedNodes;

@@ -1,6 +1,7 @@
 //! The simulated cluster: pods with their addresses, the objects of the API server, and the CNI
 //! plugin, which assigns and releases addresses through the library.
 
+mod leftovers;
 mod server;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -72,6 +73,8 @@ pub(super) struct State {
     sandboxes: Vec<Sandbox>,
     /// Leaked addresses that must not be released, with their handles.
     excluded: BTreeSet<(IpAddr, String)>,
+    /// Handles that the operator need not finish.
+    excused: BTreeSet<String>,
     /// Objects that have disappeared by mistake, and the time at which they did.
     vanished: Option<(u32, Objects)>,
 }
@@ -415,6 +418,7 @@ impl Cluster {
             Event::Start(pod, node) => return self.start(pod, node, 1),
             Event::StartAgain(pod, node) => {
                 let handle = self.release(pod);
+                self.state().excused.insert(handle.clone());
                 return self.assign(pod, node, 1, handle);
             }
             Event::End(pod) | Event::Release(pod) => drop(self.release(pod)),

@@ -92,6 +92,8 @@ scenarios! {
     Watch,
     /// A node with a block of its own departs and returns.
     ReturningNode,
+    /// A node has a spare empty block, whose range another node may claim.
+    SpareBlock,
     /// Most pods disappear from the API server by mistake.
     VanishedPods,
     /// Most nodes disappear from the API server by mistake.
@@ -235,6 +237,14 @@ impl Setup {
                 pool: "10.0.0.0/29@30",
                 nodes: vec!['a', 'b'],
                 ..Self::new(&[Lose(0), Depart('b'), Join('b'), Start(1, 'b')], 0).with((0, 'b', 1))
+            },
+            Scenario::SpareBlock => Self {
+                pool: "10.0.0.0/29@30",
+                nodes: vec!['a', 'b'],
+                pods: vec![(7, 'a', 2), (8, 'a', 2), (0, 'a', 1)],
+                before: vec![End(0)],
+                disturbances: vec![D::Read, D::Write, D::Restart, D::Lease],
+                ..Self::new(&[Start(1, 'b')], 2)
             },
             Scenario::VanishedPods => Self {
                 pods: vec![(0, 'a', 1), (1, 'a', 1), (2, 'a', 1), (7, 'a', 1)],

@@ -14,7 +14,7 @@ use ipam_accounting::inventory::Quarantine;
 use ipam_objects::Update;
 use ipam_objects::update::{ResourceKind, SyncState};
 use ipam_operator::clocks::SimClock;
-use ipam_operator::config::{IndexRepairMode, OperatorConfig};
+use ipam_operator::config::OperatorConfig;
 use ipam_tests::lab::{cidr, pool};
 
 use super::cluster::{Cluster, State};
@@ -60,7 +60,6 @@ impl Start {
             state: State::default(),
             config: OperatorConfig {
                 leak_grace: Some(HALF_GRACE * 2),
-                index_repair: IndexRepairMode::Off,
                 ..OperatorConfig::default()
             },
             settings: Vec::new(),

@@ -328,6 +328,9 @@ impl<'a> World<'a> {
     }
 
     fn restart(&mut self, number: usize) {
+        if number == self.leader {
+            self.cluster.excuse_handles();
+        }
         let history = self.replicas[self.leader].journal.history();
         let observed = self.start.setup.forgetful.then_some(self.time);
         self.replicas[number] = self.replica(number, observed);
@@ -342,6 +345,9 @@ impl<'a> World<'a> {
     }
 
     fn set_lease(&mut self, holder: Option<usize>) {
+        if self.lease.is_some() {
+            self.cluster.excuse_handles();
+        }
         if let Some(number) = holder {
             self.inherit(number, self.replicas[self.leader].journal.history());
             self.leader = number;
@@ -528,7 +534,8 @@ impl Schedule for World<'_> {
         self.wrong = self.wrong.take().or(wrong);
     }
 
-    /// Ends all disturbances, and checks that every leak is reclaimed in time.
+    /// Ends all disturbances, and checks that every leak is reclaimed in time, and that nothing is
+    /// left of a release.
     fn finish(&mut self, _: &mut Vec<Step>) -> Result<(), String> {
         for event in self.cluster.endings() {
             self.step(Step::Event(event));
@@ -538,7 +545,7 @@ impl Schedule for World<'_> {
         }
         for _ in 0..MOST_WAITS {
             self.settle()?;
-            let Some(leak) = self.cluster.leak() else {
+            let Some(leak) = self.cluster.leak().or_else(|| self.cluster.leftover()) else {
                 return Ok(());
             };
             let leader = self.lease.unwrap_or_default();
