@@ -149,8 +149,9 @@ pub(crate) fn usual_families(facts: &Facts<'_>) -> Vec<Family> {
         let [v4, v6] = FAMILIES.map(|family| !enabled(facts.pools, family).is_empty());
         [v4 || !v6, v6]
     });
-    let families = FAMILIES.into_iter();
-    families
+    let used = FAMILIES
+        .into_iter()
         .filter(|family| is_usual[index_of(*family)])
-        .collect()
+        .collect();
+    facts.scope.still_requested(used)
 }

@@ -320,15 +320,37 @@ pub fn deselects(pool: &Enabled, node: &Labels) -> bool {
     matches!(&pool.node_selector, Ok(selector) if !selector.matches(node))
 }
 
-fn selects(
-    pool: &Enabled,
-    selector: &Result<Selector, SelectorError>,
-    labels: &Labels,
-) -> Result<bool, PoolError> {
-    match selector {
-        Ok(selector) => Ok(selector.matches(labels)),
-        Err(e) => Err(PoolError::BadSelector(pool.name.clone(), e.to_string())),
+/// Why a pool does not serve the requests of a node that name no pools.
+// Public only for the other crates of this repository.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NotForNode {
+    /// The pool assigns addresses only on request.
+    Manual,
+    /// Its node selector does not match the node.
+    NotSelected,
+}
+
+/// Returns why a pool is not meant for a node, whatever the namespace and the use of a request are.
+/// A pool whose selector is invalid is meant for every node: requests fail, and do not pass it over.
+// Public only for the other crates of this repository.
+#[doc(hidden)]
+pub fn why_not_for_node(pool: &Enabled, node: &Labels) -> Option<NotForNode> {
+    if pool.pool.manual {
+        Some(NotForNode::Manual)
+    } else {
+        deselects(pool, node).then_some(NotForNode::NotSelected)
     }
+}
+
+/// Returns a selector of a pool, unless it is invalid.
+fn valid<'a>(
+    pool: &Enabled,
+    selector: &'a Result<Selector, SelectorError>,
+) -> Result<&'a Selector, PoolError> {
+    selector
+        .as_ref()
+        .map_err(|e| PoolError::BadSelector(pool.name.clone(), e.to_string()))
 }
 
 /// Returns why a request that names no pools passes over a pool; `None` if it selects the pool.
@@ -338,14 +360,16 @@ fn why_passed_over(
 ) -> Result<Option<&'static str>, PoolError> {
     static NO_LABELS: Labels = Labels::new();
     let namespace = wanted.namespace.unwrap_or(&NO_LABELS);
-    Ok(if pool.pool.manual {
-        Some("its addresses are assigned only on request (assignmentMode: Manual)")
-    } else if !selects(pool, &pool.node_selector, wanted.node)? {
-        Some(NODE_NOT_SELECTED)
-    } else if !selects(pool, &pool.namespace_selector, namespace)? {
-        Some(NAMESPACE_NOT_SELECTED)
-    } else {
-        None
+    Ok(match why_not_for_node(pool, wanted.node) {
+        Some(NotForNode::Manual) => {
+            Some("its addresses are assigned only on request (assignmentMode: Manual)")
+        }
+        Some(NotForNode::NotSelected) => Some(NODE_NOT_SELECTED),
+        None => {
+            valid(pool, &pool.node_selector)?;
+            let namespaces = valid(pool, &pool.namespace_selector)?;
+            (!namespaces.matches(namespace)).then_some(NAMESPACE_NOT_SELECTED)
+        }
     })
 }
 

@@ -284,3 +284,46 @@ fn the_suggested_release_lists_only_the_explained_addresses() {
         assert_eq!(commands, [addresses], "{out}");
     }
 }
+
+fn with_one_pool() -> Cluster {
+    Cluster::new("v3.32.1")
+        .node("a")
+        .used("10.0.0.0/29", "a", 1)
+        .pool("p", "10.0.0.0/24")
+}
+
+#[test]
+fn an_invalid_selector_keeps_an_address_from_being_assigned() {
+    let obstacles =
+        |cluster: Cluster| first_item(&cluster, "explain 10.0.0.5")["obstacles"].clone();
+    let other = || with_one_pool().pool("q", "10.1.0.0/24");
+    for (field, kind) in [("nodeSelector", "node"), ("namespaceSelector", "namespace")] {
+        let invalid = json!({field: "zone =="});
+        for (cluster, pool) in [(with_one_pool(), "p"), (other(), "q")] {
+            let found = obstacles(cluster.spec(invalid.clone()));
+            let want = format!("the {kind} selector of pool {pool} is invalid");
+            assert!(text(&found[0]).starts_with(&want), "{found}");
+        }
+        let only_on_request = other()
+            .spec(invalid)
+            .spec(json!({"assignmentMode": "Manual"}));
+        assert_eq!(obstacles(only_on_request)[0], Value::Null);
+    }
+}
+
+#[test]
+fn doctor_is_recommended_only_for_a_load_balancer_that_it_reports() {
+    for (uses, is_reported) in [(["Workload"], true), (["LoadBalancer"], false)] {
+        let cluster = with_one_pool()
+            .pool("other", "10.1.0.0/24")
+            .spec(json!({"allowedUses": uses}))
+            .service("mail", "10.96.0.9")
+            .with(
+                json!({"spec": {"type": "LoadBalancer", "loadBalancerClass": "metallb"},
+                "status": {"loadBalancer": {"ingress": [{"ip": "10.1.0.1"}]}}}),
+            );
+        let (out, _) = on_dump(&cluster, "explain 10.1.0.1");
+        assert!(out.contains("ns/mail"), "{out}");
+        assert_eq!(out.contains("ipamctl doctor"), is_reported, "{out}");
+    }
+}

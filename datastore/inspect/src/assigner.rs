@@ -6,7 +6,7 @@ use ipam::model::PoolKind;
 use ipam::{Inventory, Row};
 use ipam_objects::capabilities::{Capabilities, is_type_unknown, uses_bgp};
 
-use crate::tigera::requires_dual_stack;
+use crate::tigera::{only_family, requires_dual_stack};
 
 /// Returns which pods get their addresses from Calico's IPAM. `missing` are the kinds that the cache
 /// may lack.
@@ -34,6 +34,7 @@ pub(crate) fn installation(
     installation.is_type_unknown = is_type_unknown(calico);
     installation.requires_dual_stack =
         requires_dual_stack(cache, calico, pools, &hints.pods_choosing_families);
+    installation.only_family = only_family(cache, calico, pools);
     installation.hints = hints.clone();
     installation
 }

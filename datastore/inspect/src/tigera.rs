@@ -67,6 +67,23 @@ pub fn requires_dual_stack(
     !has_single_stack_pod_since(cache, v4.max(v6), choosing)
 }
 
+/// Returns the family that new pods request, if the other one has no active pool.
+pub(crate) fn only_family(
+    cache: &Inventory,
+    calico: &Capabilities,
+    pools: &[Row<PoolKind>],
+) -> Option<Family> {
+    if !derives_families_from_pools(calico) || cache.holds.unknown_pools {
+        return None;
+    }
+    let has_pool = |family| active_pools(pools, family).next().is_some();
+    match (has_pool(Family::V4), has_pool(Family::V6)) {
+        (true, false) => Some(Family::V4),
+        (false, true) => Some(Family::V6),
+        (true, true) | (false, false) => None,
+    }
+}
+
 fn created(pool: &Row<PoolKind>) -> Option<Time> {
     let object: Value = serde_json::from_str(pool.extra.text()?).ok()?;
     object["metadata"]["creationTimestamp"]

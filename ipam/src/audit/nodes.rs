@@ -49,6 +49,10 @@ pub struct Installation {
     // Public only for the other crates of this repository.
     #[doc(hidden)]
     pub requires_dual_stack: bool,
+    /// The one IP family that new pods request, even if the running pods have both.
+    // Public only for the other crates of this repository.
+    #[doc(hidden)]
+    pub only_family: Option<Family>,
 }
 
 /// Names of the pools by their encapsulation.

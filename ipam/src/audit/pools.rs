@@ -20,7 +20,7 @@ use crate::capacity::{Capacity, families_in_use};
 use crate::ids::BlockCidr;
 use crate::model::{Pool, PoolKind};
 use crate::order::BlockOrder;
-use crate::pools::{Enabled, Family, Use, block_for, deselects, enabled};
+use crate::pools::{Enabled, Family, Use, block_for, enabled, why_not_for_node};
 use crate::selector::Selector;
 use crate::store::{Kind as _, Row};
 
@@ -81,7 +81,7 @@ pub(super) fn families_without_pool(
         return Vec::new();
     }
     let mut findings = Vec::new();
-    for family in families_in_use(cluster).unwrap_or_default() {
+    for family in scope.still_requested(families_in_use(cluster).unwrap_or_default()) {
         let may_be_of_family = |row: &Row<PoolKind>| match row.value.cidr {
             Ok(cidr) => Family::of(cidr) == family,
             Err(_) => true,
@@ -259,7 +259,7 @@ impl<'a> OtherAddresses<'a> {
             .filter(|node| !self.scope.is_virtual(*node))
             .filter_map(|node| self.cluster.node_facts(node));
         let mut blocks = self.capacity.block_values();
-        (!pool.pool.manual && nodes.any(|node| !deselects(pool, &node.host.labels())))
+        nodes.any(|node| why_not_for_node(pool, &node.host.labels()).is_none())
             || blocks.any(|block| pool.cidr.contains(&block.cidr.net()))
     }
 }

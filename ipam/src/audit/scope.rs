@@ -38,7 +38,7 @@ use super::nodes::Installation;
 use super::unclear::MissingKinds;
 use crate::capacity::by_name::RequestedPools;
 use crate::model::PoolKind;
-use crate::pools::{Family, Use, deselects, enabled};
+use crate::pools::{Family, Use, enabled, why_not_for_node};
 use crate::store::Row;
 
 /// What assigns the addresses of pods instead of Calico's IPAM.
@@ -76,6 +76,7 @@ pub struct IpamScope {
     unselected_nodes: BTreeSet<NodeId>,
     is_canal: bool,
     requires_dual_stack: bool,
+    only_family: Option<Family>,
     /// Whether calico-node has recorded the address of any node. It need not if it only enforces policy.
     records_addresses: bool,
     /// Addresses of all pools; `None` if some may be unknown.
@@ -198,6 +199,7 @@ impl IpamScope {
             unselected_nodes: BTreeSet::new(),
             is_canal: installation.is_canal,
             requires_dual_stack: installation.requires_dual_stack,
+            only_family: installation.only_family,
             records_addresses: nodes.any(|facts| facts.host.has_calico_node),
             pools: if is_lost { None } else { pools },
             is_lost,
@@ -228,12 +230,13 @@ impl IpamScope {
         let mut pools = [Family::V4, Family::V6]
             .map(|family| enabled(rows, family))
             .concat();
-        pools.retain(|pool| pool.pool.allows(Use::Workload) && !pool.pool.manual);
+        pools.retain(|pool| pool.pool.allows(Use::Workload));
         nodes.retain(|node, facts| {
             let labels = facts.host.labels();
-            !self.is_virtual(*node) && pools.iter().all(|pool| deselects(pool, &labels))
+            let is_for_others = |pool| why_not_for_node(pool, &labels).is_some();
+            !self.is_virtual(*node) && pools.iter().all(is_for_others)
         });
-        if nodes.is_empty() || pools.is_empty() {
+        if nodes.is_empty() || pools.iter().all(|pool| pool.pool.manual) {
             return self;
         }
         let mut with_pods = BTreeSet::new();
@@ -269,6 +272,22 @@ impl IpamScope {
     #[doc(hidden)]
     pub fn requires_dual_stack(&self) -> bool {
         self.requires_dual_stack
+    }
+
+    /// Returns the one IP family that the installation requests for new pods, if that is known.
+    pub(crate) fn only_family(&self) -> Option<Family> {
+        self.only_family
+    }
+
+    /// Returns those of the families that pods have `used` which new pods still request. If that
+    /// would be none, the pods have lost their pool, and still need it.
+    // Public only for the other crates of this repository.
+    #[doc(hidden)]
+    pub fn still_requested(&self, used: Vec<Family>) -> Vec<Family> {
+        match self.only_family {
+            Some(only) if used.contains(&only) => vec![only],
+            Some(_) | None => used,
+        }
     }
 
     /// Returns whether Calico seems to keep its data in etcd, so that nothing of it can be judged.

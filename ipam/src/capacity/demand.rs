@@ -21,7 +21,7 @@ use crate::audit::scope::{bypasses_ipam, primary};
 use crate::clock::Time;
 use crate::model::PoolKind;
 use crate::per_family::PerFamily;
-use crate::pools::{Enabled, Family, PoolError, Use, deselects, enabled};
+use crate::pools::{Enabled, Family, PoolError, Use, deselects, enabled, why_not_for_node};
 use crate::selector::Labels;
 use crate::store::Row;
 
@@ -91,13 +91,14 @@ pub(crate) fn usual_families(
     if scope.requires_dual_stack() {
         return FAMILIES.into();
     }
-    families_in_use(cluster).unwrap_or_else(|| {
+    let used = families_in_use(cluster).unwrap_or_else(|| {
         if pools.v4.is_empty() && !pools.v6.is_empty() {
             vec![Family::V6]
         } else {
             vec![Family::V4]
         }
-    })
+    });
+    scope.still_requested(used)
 }
 
 #[derive(Debug, Default)]
@@ -260,6 +261,13 @@ impl<'a> Demand<'a> {
         }
         match self.pods_on(node) {
             _ if self.scope.requires_dual_stack() => true,
+            _ if self
+                .scope
+                .only_family()
+                .is_some_and(|only| self.families == [only]) =>
+            {
+                self.families == [family]
+            }
             Some(pods) if pods.addressed.all > 0 => pods.addressed.by_family[family] > 0,
             _ => self.families.contains(&family),
         }
@@ -304,7 +312,7 @@ impl<'a> Demand<'a> {
     /// Returns whether pods with addresses run on a node, or a pool of any family is meant for them.
     fn serves_pods(&self, node: NodeId, labels: &Labels) -> bool {
         let is_for_node = |EnabledPool { pool, .. }: &EnabledPool| {
-            pool.pool.allows(Use::Workload) && !pool.pool.manual && !deselects(pool, labels)
+            pool.pool.allows(Use::Workload) && why_not_for_node(pool, labels).is_none()
         };
         self.pods_on(node)
             .is_some_and(|pods| pods.addressed.all > 0)

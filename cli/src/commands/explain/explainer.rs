@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use chrono::TimeDelta;
-use ipam::BlockCidr;
 use ipam::audit::AddressUser;
 use ipam::model::BlockKind;
+use ipam::{BlockCidr, Use};
 use ipam_accounting::explain::{ExplainedAllocation, Explanation};
 use ipam_accounting::facts::OwnerClass;
 use ipam_accounting::schedule::GracePeriods;
@@ -204,10 +204,24 @@ impl Explainer<'_> {
         if out.is_assignable || out.verdict == Verdict::Cooling.kind() {
             out.obstacles.push(conflict.into());
         }
-        if steps.is_none() && out.is_assignable && users.iter().any(|user| user.is_external()) {
+        let is_diagnosed = |user| self.is_diagnosed(out.ip, user);
+        if steps.is_none() && out.is_assignable && users.iter().any(is_diagnosed) {
             let step = Step::ask_doctor("find out how to prevent pods from getting this address");
             out.advise(vec![step], self.target);
         }
+    }
+
+    /// Returns whether `doctor` reports that a node or Service uses an assignable address. It does
+    /// not check a pool that is only for load balancers against the addresses of load balancers.
+    fn is_diagnosed(&self, ip: IpAddr, user: &AddressUser<'_>) -> bool {
+        if !matches!(user, AddressUser::LoadBalancer(_)) {
+            return user.is_external();
+        }
+        self.loaded.pools().iter().any(|row| {
+            let pool = &row.value;
+            pool.cidr.as_ref().is_ok_and(|cidr| cidr.contains(&ip))
+                && (pool.allows(Use::Workload) || pool.allows(Use::Tunnel))
+        })
     }
 }
 

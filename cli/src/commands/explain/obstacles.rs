@@ -4,7 +4,8 @@ use std::net::IpAddr;
 
 use ipam::Row;
 use ipam::model::{NodeKind, PoolKind, ReservationKind};
-use ipam::pools::{Family, PoolState, deselects, enabled};
+use ipam::pools::{Enabled, Family, NotForNode, PoolState, enabled, why_not_for_node};
+use ipam::selector::Labels;
 use ipam_accounting::inventory::BlockOwner;
 
 use crate::snapshot::Loaded;
@@ -34,6 +35,7 @@ fn pool_obstacles(loaded: &Loaded, ip: IpAddr) -> Vec<String> {
     }
     let usable = enabled(&pools, Family::of_ip(ip));
     let nodes = loaded.dump.store.rows::<NodeKind>();
+    let nodes: Vec<&Labels> = nodes.iter().map(|node| &node.value.labels).collect();
     let mut reasons = Vec::new();
     for row in containing {
         let name = &row.key;
@@ -42,17 +44,49 @@ fn pool_obstacles(loaded: &Loaded, ip: IpAddr) -> Vec<String> {
             reasons.push(format!("pool {name} is {state}"));
             continue;
         };
-        if pool.pool.manual {
-            reasons.push(format!(
+        match why_for_no_node(pool, &nodes) {
+            Some(NotForNode::Manual) => reasons.push(format!(
                 "pool {name} assigns addresses only on request (assignmentMode: Manual)"
-            ));
-        } else if !nodes.is_empty() && nodes.iter().all(|n| deselects(pool, &n.value.labels)) {
-            reasons.push(format!(
+            )),
+            Some(NotForNode::NotSelected) => reasons.push(format!(
                 "the node selector of pool {name} does not match any node"
-            ));
-        } else {
+            )),
             // One pool that can be used is enough.
-            return Vec::new();
+            None => return invalid_selectors(pool, &usable, &nodes),
+        }
+    }
+    reasons
+}
+
+/// Returns why a pool is meant for none of the nodes. If no node is known, any may be selected.
+fn why_for_no_node(pool: &Enabled, nodes: &[&Labels]) -> Option<NotForNode> {
+    if nodes.is_empty() {
+        return why_not_for_node(pool, &Labels::new()).filter(|why| *why == NotForNode::Manual);
+    }
+    let reasons = nodes.iter().map(|node| why_not_for_node(pool, node));
+    reasons.collect::<Option<Vec<_>>>()?.pop()
+}
+
+/// Names the invalid selectors that keep every node from getting an address of the pool `own`. A
+/// request fails on each node for which any pool with such a selector is meant.
+fn invalid_selectors(own: &Enabled, pools: &[Enabled], nodes: &[&Labels]) -> Vec<String> {
+    let is_for = |pool, node: &Labels| why_not_for_node(pool, node).is_none();
+    let mut reasons = Vec::new();
+    for pool in pools {
+        let selectors = [
+            ("node", &pool.node_selector),
+            ("namespace", &pool.namespace_selector),
+        ];
+        for (kind, selector) in selectors {
+            if let Err(e) = selector
+                && why_for_no_node(pool, nodes).is_none()
+                && nodes.iter().all(|n| !is_for(own, n) || is_for(pool, n))
+            {
+                let name = &pool.name;
+                reasons.push(format!(
+                    "the {kind} selector of pool {name} is invalid: {e}"
+                ));
+            }
         }
     }
     reasons
