@@ -20,7 +20,7 @@ use ipnet::IpNet;
 use crate::facts::cidrs_of;
 use crate::{Facts, Step, runbooks};
 
-pub(crate) use self::tunnels::{LostTunnels, enable_for_tunnels};
+pub(crate) use self::tunnels::{LostTunnels, VxlanPools, vxlan_tunnel};
 
 pub(crate) const UNREACHABLE: &str = "may be unreachable from other nodes";
 

@@ -1,6 +1,7 @@
 //! Turns the findings of an audit into problems: one for each cause, with steps that name the
 //! objects.
 
+mod affinities;
 mod cause;
 mod overlaps;
 mod reservations;
@@ -58,7 +59,7 @@ pub struct Remedies<'a> {
     trial: Option<Trial<'a>>,
     advice: OnceCell<Option<RoomAdvice<'a>>>,
     room: OnceCell<RoomRemedies<'a>>,
-    last_tunnel_pools: OnceCell<BTreeSet<&'a str>>,
+    lost_tunnels: OnceCell<Vec<LostTunnels<'a>>>,
     /// The steps that restore the traffic for a cause. Thousands of findings may need the same.
     cures: RefCell<BTreeMap<Cause, Vec<Step>>>,
 }
@@ -79,7 +80,7 @@ impl<'a> Remedies<'a> {
             trial: Trial::new(facts),
             advice: OnceCell::new(),
             room: OnceCell::new(),
-            last_tunnel_pools: OnceCell::new(),
+            lost_tunnels: OnceCell::new(),
             cures: RefCell::default(),
         };
         for finding in facts.findings.unwrap_or_default() {
@@ -125,14 +126,15 @@ impl<'a> Remedies<'a> {
         self.steps(&cause, &[finding])
     }
 
-    fn last_tunnel_pools(&self) -> &BTreeSet<&'a str> {
-        self.last_tunnel_pools.get_or_init(|| {
+    /// Returns the pods that have lost their tunnels because a pool is closed, if there are any.
+    fn tunnels_lost_with(&self, pool: &str) -> Option<&LostTunnels<'a>> {
+        let all = self.lost_tunnels.get_or_init(|| {
             FAMILIES
                 .into_iter()
                 .flat_map(|family| LostTunnels::find(&self.facts, family))
-                .map(|lost| lost.pool)
                 .collect()
-        })
+        });
+        all.iter().find(|lost| lost.pool() == Some(pool))
     }
 
     fn by_cause<'f>(&self, findings: &'f [AnyFinding]) -> BTreeMap<Cause, Vec<&'f AnyFinding>> {
@@ -146,11 +148,14 @@ impl<'a> Remedies<'a> {
     fn problem(&self, cause: &Cause, findings: &[&AnyFinding]) -> Option<Problem> {
         // `LostTunnels` reports such a pool, with all pods that depend on it.
         if let Cause::DisabledPool(pool) | Cause::DeletingPool(pool) = cause
-            && self.last_tunnel_pools().contains(pool.as_str())
+            && self.tunnels_lost_with(pool).is_some()
         {
             return None;
         }
-        let objects = self.affected(cause, findings);
+        let objects = match cause {
+            Cause::StaleAffinity => self.pods_behind_stale_affinities(findings),
+            _ => self.affected(cause, findings),
+        };
         let quote = |finding: &&AnyFinding| format!("{}: {}", finding.object, finding.message);
         // Findings about nodes and pairs of pools show the cause, and the others only its symptoms.
         let mut quoted = findings.to_vec();

@@ -4,10 +4,13 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
+use ipam::audit::{AnyFinding, FindingKind};
 use ipam_accounting::facts::{OwnerClass, VmId};
 use ipam_accounting::set::overlap;
 use ipam_accounting::{Inventory, judge};
 use ipnet::IpNet;
+
+use crate::Facts;
 
 use crate::{Affected, runbooks};
 
@@ -43,4 +46,30 @@ pub fn stranded_machines(cache: &Inventory, pool: IpNet) -> Option<String> {
             runbooks::VMS
         )
     })
+}
+
+/// The handle of a virtual machine that counts addresses, although none is allocated to it.
+pub(crate) struct OrphanHandle<'a> {
+    pub id: &'a str,
+    /// Namespace and name of the machine.
+    pub machine: (&'a str, &'a str),
+}
+
+/// Returns the orphan handles of virtual machines that `repair` would delete. A handle that is
+/// shortened to a hash does not name its machine, and is left out.
+pub(crate) fn orphan_handles<'a>(facts: &Facts<'a>) -> Vec<OrphanHandle<'a>> {
+    let of_machine = |finding: &'a AnyFinding| {
+        let id = finding.object.name.as_str();
+        let (_, name) = id.split_once(".vmi.")?;
+        let machine = name.split_once('.')?;
+        let is_kept = facts.opt_outs.keeps(&finding.to_basic()?);
+        (!is_kept).then_some(OrphanHandle { id, machine })
+    };
+    facts
+        .findings
+        .unwrap_or_default()
+        .iter()
+        .filter(|finding| finding.kind.basic() == Some(FindingKind::HandleOrphan))
+        .filter_map(of_machine)
+        .collect()
 }

@@ -300,6 +300,11 @@ fn in_pods(
     // A change of the template would also replace running pods, whose successors were not tried.
     let text = match workload {
         Some(Workload { kind, name, .. }) => {
+            // An instance has no template, and bears the name of its virtual machine.
+            let kind = match kind.as_str() {
+                "VirtualMachineInstance" => "VirtualMachine",
+                other => other,
+            };
             format!(
                 "specify the pool in the pods' annotation. Later, make the same change in the pod \
                  template of {kind} {name}"

@@ -109,6 +109,16 @@ impl Shortfall {
         Self::new(host, Use::Workload, family, 1, reason)
     }
 
+    /// Records that no enabled pool has an address for a tunnel of a node.
+    pub(crate) fn of_lost_tunnel(host: &Host, tunnel: usize, family: Family) -> Self {
+        let kind = TUNNEL_TYPES.get(tunnel).copied().unwrap_or_default();
+        let why = format!(
+            "no other pool has the right encapsulation for {kind} and lists Tunnel in its \
+             allowedUses"
+        );
+        Self::new(host, Use::Tunnel, family, 1, why)
+    }
+
     /// Returns whether pods lack the addresses.
     pub fn is_of_pods(&self) -> bool {
         self.purpose == Use::Workload.as_str()
@@ -269,13 +279,8 @@ impl Placement {
 
     /// Records that a node loses a tunnel that pods need, because no enabled pool has it.
     pub fn lose_tunnel(&mut self, host: &Host, tunnel: usize, family: Family) {
-        let kind = TUNNEL_TYPES.get(tunnel).copied().unwrap_or_default();
-        let why = format!(
-            "no other pool has the right encapsulation for {kind} and lists Tunnel in its \
-             allowedUses"
-        );
-        let shortfall = Shortfall::new(host, Use::Tunnel, family, 1, why);
-        self.shortfalls.push(shortfall);
+        self.shortfalls
+            .push(Shortfall::of_lost_tunnel(host, tunnel, family));
     }
 
     /// Ends the assignments.

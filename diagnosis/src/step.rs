@@ -313,11 +313,13 @@ impl Command {
 
     /// Returns whether the command releases or repairs IPAM objects.
     pub(crate) fn cleans_up(&self) -> bool {
-        self.is_ipamctl()
-            && self
-                .argv
-                .get(1)
-                .is_some_and(|name| name == "release" || name == "repair")
+        [
+            changes::release(),
+            changes::repair(),
+            changes::delete_affinity(),
+        ]
+        .iter()
+        .any(|command| self.argv.starts_with(&command.argv))
     }
 
     /// Returns whether the command releases addresses, handles or blocks.

@@ -9,6 +9,7 @@
 //!   adoption or a reservation protects the addresses, it is put first.
 //! * No step takes the last room from a pod that had some. The exception is the reservation or
 //!   adoption of addresses that are in use, whose text says so.
+//! * No step takes the last address for the VXLAN tunnel of a node, while pods need tunnels.
 //! * No step opens a pool that overlaps another pool, or a block of another size.
 //! * No command that reaches a server has a placeholder. A range that a person must choose goes to
 //!   `ipamctl simulate`, which tries it with [`creation_steps`].
@@ -21,6 +22,7 @@
 //! | `change` | the changes, and what each does to the copy |
 //! | `check` | the checks, and the [`Refusal`] |
 //! | `families` | the check of the first pool of an IP family |
+//! | `tunnels` | the check of the VXLAN tunnels |
 //! | `users` | whom a change can harm |
 //! | `steps`, `new_pool` | the one text of each kind of step |
 
@@ -31,6 +33,7 @@ mod new_pool;
 mod steps;
 #[cfg(test)]
 mod tests;
+mod tunnels;
 mod users;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -101,15 +104,21 @@ impl<'a> Trial<'a> {
         self.conclude(change, harm)
     }
 
-    /// Does the same as [`Self::take`], and first adds pools for the pods that would lose their
-    /// last room.
+    /// Does the same as [`Self::take`], and first adds pools for the pods and tunnels that would
+    /// lose their last room.
     pub(crate) fn take_with_room(&mut self, change: Change) -> Result<Vec<Step>, Refusal> {
         let harm = self.harm_of(&change);
-        if let Some(Harm::LastRoom(losers)) = &harm {
-            let mut trial = self.clone();
-            if let Some(mut steps) = trial.add_room(losers)
-                && trial.harm_of(&change).is_none()
-            {
+        let mut trial = self.clone();
+        let mut steps = Vec::new();
+        let mut left = harm.clone();
+        // The pools for the pods may not serve the tunnels.
+        for _ in 0..2 {
+            let Some(added) = left.and_then(|harm| trial.add_room(&harm)) else {
+                break;
+            };
+            steps.extend(added);
+            left = trial.harm_of(&change);
+            if left.is_none() {
                 steps.extend(trial.record(change));
                 *self = trial;
                 return Ok(steps);
@@ -253,9 +262,12 @@ impl<'a> Trial<'a> {
         Some(Step::achieving(self.protect(users).ok()?, achieves))
     }
 
-    /// Adds a pool like each one in which pods would lose their last room. Whoever waits for an
-    /// address takes from it first, so it has blocks for them too.
-    fn add_room(&mut self, losers: &[Loser]) -> Option<Vec<Step>> {
+    /// Adds a pool like each one in which pods or tunnels would lose their last room. Whoever waits
+    /// for an address takes from it first, so it has blocks for them too.
+    fn add_room(&mut self, harm: &Harm) -> Option<Vec<Step>> {
+        let (Harm::LastRoom(losers) | Harm::LastTunnel(losers)) = harm else {
+            return None;
+        };
         let mut nodes_by_pools = BTreeMap::<_, BTreeSet<&str>>::new();
         for loser in losers {
             let nodes = nodes_by_pools.entry((loser.family, &loser.pools));
@@ -273,7 +285,6 @@ impl<'a> Trial<'a> {
             let pool = NewPool::like(self, family, pools).for_nodes(waiting.into_values(), 0);
             steps.extend(self.take(Change::AddPool(pool)).ok()?);
         }
-        let harm = Harm::LastRoom(losers.to_vec());
         let purpose = format!("is needed first, because otherwise the next step {harm}");
         Some(Step::achieving(steps, &purpose))
     }

@@ -12,6 +12,7 @@ use ipam_objects::capabilities::closes_deleting_pools;
 use ipam_objects::networks::secondary_addresses;
 use ipam_objects::requests::{ADDRESSES, FLOATING, NO_IPAM, POOLS, PodRequest, RequestAnnotations};
 use ipam_objects::text::address;
+use ipam_objects::wire::stored_spec;
 use ipnet::IpNet;
 use serde_json::Value;
 
@@ -159,9 +160,8 @@ impl Drained {
         let tunnels = tunnel_pools(&self.pools).unwrap_or_default();
         let settings = |name: &str| {
             let row = self.pools.iter().find(|row| row.key == name);
-            let object = row.and_then(|row| serde_json::from_str(row.extra.text()?).ok());
-            let object: Value = object.unwrap_or_default();
-            let is_on = |field: &str| object["spec"][field] == true;
+            let spec = row.and_then(stored_spec).unwrap_or_default();
+            let is_on = |field: &str| spec.get(field) == Some(&Value::Bool(true));
             [
                 // Pools of early versions have the second spelling.
                 ("natOutgoing", is_on("natOutgoing") || is_on("nat-outgoing")),

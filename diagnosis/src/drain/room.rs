@@ -7,16 +7,16 @@ use ipam::audit::{AnyFinding, AnyFindingKind, FindingKind, audit_pools};
 use ipam::capacity::{Capacity, Survey};
 use ipam::pools::{Enabled, Family, Use, enabled};
 use ipam::selector::Labels;
-use ipam_inspect::tunnel_pools;
 use ipam_objects::requests::PodRequest;
 use ipnet::IpNet;
 
 use super::pool::Drained;
 use super::residents::Moves;
+use crate::cut_off::vxlan_tunnel;
 use crate::drain::DrainInput;
 use crate::need::{Need, PodNeeds, index_of};
 use crate::placement::{FAMILIES, Host, Placement, Shortfall};
-use crate::trial::{Harm, Refusal, Trial, model_of};
+use crate::trial::{Harm, Refusal, Trial};
 
 /// Whether the other pools have room, if every pod stays on its node.
 #[derive(Clone, Debug, Default)]
@@ -161,19 +161,11 @@ pub(super) fn elsewhere(
     if let Some(Harm::LastRoom(losers)) = refusal.map(|refusal| &refusal.harm) {
         dependent.extend(losers.iter().map(|loser| loser.shortfall.clone()));
     }
-    let mut tunnels = tunnel_pools(before.pool_rows()).unwrap_or_default();
-    for new in trial.new_pools() {
-        let model = model_of(input.facts.pools, &new.name, family);
-        for names in [&mut tunnels.ipip, &mut tunnels.vxlan] {
-            if model.is_some_and(|model| names.contains(&model.key)) {
-                names.insert(new.name.clone());
-            }
-        }
-    }
-    let is_encapsulated = tunnels.ipip.contains(&pool.name) || tunnels.vxlan.contains(&pool.name);
+    let tunnels = trial.tunnel_modes();
+    let needs_ipip = tunnels.ipip.contains(&pool.name) && !moves.pods.is_empty();
     let mut placement = Placement::new(disabled.copy(), tunnels, now);
 
-    let for_tunnels = move_tunnels(input, pool, moves, is_encapsulated, &mut placement);
+    let for_tunnels = move_tunnels(input, pool, moves, needs_ipip, &mut placement);
     let mut room = Elsewhere::default();
     let rows = before.pool_rows().iter().filter(|row| !row.value.disabled);
     let others: Vec<_> = rows
@@ -218,17 +210,24 @@ pub(super) fn elsewhere(
     room.findings = harmful_pools(input, &successors, &placed.capacity);
     let ranges: Vec<_> = successors.iter().map(|pool| pool.cidr).collect();
     room.unprotected = disabled.unprotected_in(&ranges);
-    room.shortfalls = merge_shortfalls(placed.shortfalls, dependent);
+    let (of_tunnels, others) = placed
+        .shortfalls
+        .into_iter()
+        .partition(|shortfall| shortfall.purpose == Use::Tunnel.as_str());
+    let losers = trial.tunnel_losers(&pool.disabling());
+    let lost = losers.into_iter().map(|loser| loser.shortfall).collect();
+    let shortfalls = [merge_shortfalls(of_tunnels, lost), others].concat();
+    room.shortfalls = merge_shortfalls(shortfalls, dependent);
     Some(room)
 }
 
 /// Gives each tunnel of the pool another address. Returns the pools from which they may come.
-/// `is_encapsulated` says whether the traffic of the pool's pods needs a tunnel.
+/// `needs_ipip` says whether pods of the pool need IP-in-IP. The trial decides about VXLAN.
 fn move_tunnels(
     input: &DrainInput<'_>,
     pool: &Drained,
     moves: &Moves<'_>,
-    is_encapsulated: bool,
+    needs_ipip: bool,
     placement: &mut Placement,
 ) -> BTreeSet<IpNet> {
     let mut for_tunnels = BTreeSet::new();
@@ -238,7 +237,8 @@ fn move_tunnels(
         };
         let asked = placement.tunnel_pools(&host, *tunnel);
         // calico-node removes a tunnel for which no enabled pool has an address, even if pods need it.
-        let is_needed = is_encapsulated && !moves.pods.is_empty() || !asked.is_empty();
+        let is_vxlan = FAMILIES.map(vxlan_tunnel).contains(tunnel);
+        let is_needed = !is_vxlan && (needs_ipip || !asked.is_empty());
         for_tunnels.extend(asked);
         if !placement.tunnel(&host, *tunnel) && is_needed && !pool.is_closed {
             placement.lose_tunnel(&host, *tunnel, pool.family());

@@ -152,7 +152,7 @@ impl<'a> Plan<'a> {
         let impact = sentence(&self.lost_tunnels.as_ref()?.impact());
         let add = Step::see(
             "first add a VXLAN pool that allows tunnels",
-            runbooks::ADD_POOL,
+            runbooks::TUNNEL_POOL,
         );
         Some(Stage::from_steps(&impact, &[add], ""))
     }

@@ -61,6 +61,7 @@ impl ProblemKind {
             | Self::FixedAddress
             | Self::OldSandbox
             | Self::VmWithoutPool
+            | Self::VmHandleLeft
             | Self::SandboxFails
             | Self::SandboxNotRemoved
             | Self::SandboxesLeft
@@ -75,6 +76,8 @@ impl ProblemKind {
             | Self::WaitsUnexplained
             | Self::NodeAddressTaken
             | Self::TunnelWithoutRoom
+            | Self::NoTunnelPool
+            | Self::StaleAffinity
             | Self::TunnelMissing
             | Self::TunnelLeft
             | Self::OtherPlugin

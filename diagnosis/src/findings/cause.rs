@@ -39,6 +39,8 @@ pub(super) enum Cause {
     BlocksOverlap,
     /// Pods get no address; the index of their shortage, if that is known.
     Room(Option<usize>),
+    /// A node has an affinity for a block in which another node has pods.
+    StaleAffinity,
     /// Pods use blocks whose pool was deleted.
     DeletedPool(Family),
     StrictAffinityRequired,
@@ -201,6 +203,8 @@ impl Remedies<'_> {
             && finding.subject.as_ref().is_some_and(is_needed)
         {
             Cause::Unallocated
+        } else if self.stale_affinity(finding).is_some() {
+            Cause::StaleAffinity
         } else if basic.is_some_and(|finding| self.facts.opt_outs.keeps(&finding)) {
             Cause::IndexKept
         } else if is_problem(finding) {

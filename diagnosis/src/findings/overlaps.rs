@@ -72,7 +72,7 @@ impl Remedies<'_> {
                 Family::of(other.cidr) == Family::of(own.cidr) && other.pool.allows(purpose)
             })
         };
-        // The simulation itself checks only that pods still get addresses.
+        // The simulation itself checks only that pods and VXLAN tunnels still get addresses.
         let is_only_source = [Use::Tunnel, Use::LoadBalancer]
             .into_iter()
             .any(|purpose| own.pool.allows(purpose) && !has_substitute(purpose));

@@ -98,11 +98,14 @@ impl Remedies<'_> {
                 "assigns the node's tunnel address. If calico-node does not start, check its log",
             ),
             Cause::OtherPlugin => self.replace_plugin(findings),
-            Cause::DisabledPool(pool) if self.last_tunnel_pools().contains(pool.as_str()) => self.cure(cause, || cut_off::enable_for_tunnels(&self.facts, pool)),
-            Cause::DisabledPool(pool) => vec![Step::run(
-                "unless you plan to enable the pool again, see how to move the pods out of it",
-                Command::ipamctl("drain").value(pool),
-            )],
+            Cause::DisabledPool(pool) => match self.tunnels_lost_with(pool) {
+                Some(lost) => self.cure(cause, || lost.steps(&self.facts)),
+                None => vec![Step::run(
+                    "unless you plan to enable the pool again, see how to move the pods out of it",
+                    Command::ipamctl("drain").value(pool),
+                )],
+            },
+            Cause::StaleAffinity => self.delete_stale_affinities(findings),
             Cause::DeletedPool(family) => {
                 let restoration = || cut_off::restoration(&self.facts, *family).into_iter().collect();
                 [self.cure(cause, restoration), self.move_into_pools(findings)].concat()

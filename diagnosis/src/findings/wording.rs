@@ -180,6 +180,13 @@ fn wording(cause: &Cause) -> Option<Wording> {
             "address in use belongs to a disabled pool",
             "addresses in use belong to a disabled pool"
         ),
+        Cause::StaleAffinity => wording!(
+            StaleAffinity,
+            Nodes,
+            Outage,
+            "pod may be unreachable if Calico routes with BGP",
+            "pods may be unreachable if Calico routes with BGP"
+        ),
         Cause::DeletedPool(_) => wording!(
             OutsidePools,
             Pools,
@@ -306,6 +313,9 @@ impl Remedies<'_> {
             (Cause::NodeAddressTaken, _) => {
                 problem.with_detail("other Nodes, which are not ready, have the same IP addresses")
             }
+            (Cause::StaleAffinity, _) => problem.with_detail(
+                "a node still has the affinity for a block that now belongs to another node",
+            ),
             (Cause::DeletedPool(_), 1) => problem.with_detail(format!("its pod {UNREACHABLE}")),
             (Cause::DeletedPool(_), _) => problem.with_detail(format!("their pods {UNREACHABLE}")),
             _ => problem,

@@ -114,6 +114,8 @@ problem_kinds! {
     OldSandbox = "old-sandbox",
     /// The address of a virtual machine is in no enabled pool.
     VmWithoutPool = "vm-without-pool",
+    /// The handle of a virtual machine counts an address that was released.
+    VmHandleLeft = "vm-handle-left",
     /// A pod's network setup fails, or is retried without progress.
     SandboxFails = "sandbox-fails",
     /// A pod's sandbox cannot be removed.
@@ -144,6 +146,10 @@ problem_kinds! {
     NodeAddressTaken = "node-address-taken",
     /// The tunnel of a node gets no address.
     TunnelWithoutRoom = "tunnel-without-room",
+    /// Pods use a VXLAN pool, but no pool provides tunnel addresses for their nodes.
+    NoTunnelPool = "no-tunnel-pool",
+    /// A node has an affinity for a block in which another node has pods.
+    StaleAffinity = "stale-affinity",
     /// A node lacks its tunnel address.
     TunnelMissing = "tunnel-missing",
     /// A node holds a tunnel address that it does not use.
@@ -246,6 +252,7 @@ impl ProblemKind {
             | Self::FixedAddress
             | Self::OldSandbox
             | Self::VmWithoutPool
+            | Self::VmHandleLeft
             | Self::SandboxFails
             | Self::SandboxNotRemoved
             | Self::SandboxesLeft
@@ -258,6 +265,8 @@ impl ProblemKind {
             | Self::WaitsWithAddress
             | Self::WaitsElsewhere
             | Self::WaitsUnexplained
+            | Self::NoTunnelPool
+            | Self::StaleAffinity
             | Self::TunnelLeft
             | Self::OtherPlugin
             | Self::NodeNameUnknown

@@ -7,7 +7,8 @@
 //! |---|---|
 //! | `adopt` | The pods were read the way `adopt` reads them. |
 //! | `release`, `repair` | Calico's migration cannot be holding the lock. For a release, no pods are hidden, and the step warns if the operator is stopped or paused. |
-//! | create a pool | The simulation passes. The user chooses the range. Encapsulation and NAT are copied from existing pools. |
+//! | delete a block affinity | Its node exists, and another node owns the block. A needed `adopt` comes first. Calico's migration cannot be holding the lock. |
+//! | create a pool | The simulation passes. The user chooses the range. Encapsulation, NAT and BGP export are copied from existing pools. |
 //! | create a reservation, change settings | The simulation passes. A reservation for nodes never covers a whole pool. |
 //! | enable or disable a pool | The simulation passes. The Tigera operator's Installation is changed first. Virtual machines that could not restart are listed. |
 //! | state a missing mode of a pool | The encapsulation does not change. |
@@ -52,6 +53,13 @@ pub fn release_empty_blocks() -> Command {
 
 pub(crate) fn repair() -> Command {
     ipamctl("repair")
+}
+
+// This one changes no allocation.
+
+/// Begins the command that deletes a BlockAffinity, which the operator may have done already.
+pub(crate) fn delete_affinity() -> Command {
+    kubectl("delete --ignore-not-found")
 }
 
 // These need a trial.

@@ -28,6 +28,8 @@ pub(crate) enum Harm {
     Exposes(BTreeMap<IpAddr, User>),
     /// These pods would lose their last room.
     LastRoom(Vec<Loser>),
+    /// The VXLAN tunnels of these nodes would lose their last address.
+    LastTunnel(Vec<Loser>),
     /// The pool would overlap the enabled pool with this name.
     OverlapsPool(String),
     /// The pool, whose blocks have the prefix length `size`, would overlap a block of another size.
@@ -44,13 +46,19 @@ pub(crate) enum Harm {
     },
 }
 
-/// A pod that would lose its last room.
+/// A pod or tunnel that would lose its last room.
 #[derive(Clone, Debug)]
 pub(crate) struct Loser {
     pub family: Family,
     /// The pools in which it has room now.
     pub pools: Vec<String>,
     pub shortfall: Shortfall,
+}
+
+/// Names the first nodes of the losers.
+fn nodes_of(losers: &[Loser]) -> String {
+    let nodes: BTreeSet<_> = losers.iter().map(|loser| &loser.shortfall.node).collect();
+    Affected::of(nodes).phrase(NAMED)
 }
 
 impl fmt::Display for Harm {
@@ -67,12 +75,14 @@ impl fmt::Display for Harm {
                 )
             }
             Self::LastRoom(losers) => {
-                let mut nodes: Vec<_> = losers.iter().map(|loser| &loser.shortfall.node).collect();
-                nodes.sort_unstable();
-                nodes.dedup();
-                let nodes = Affected::of(nodes).phrase(NAMED);
+                let nodes = nodes_of(losers);
                 write!(f, "would leave no free address for new pods on {nodes}")
             }
+            Self::LastTunnel(losers) => write!(
+                f,
+                "would leave no VXLAN tunnel address for {}, and so cut pods off from other nodes",
+                nodes_of(losers)
+            ),
             Self::OverlapsPool(pool) => write!(f, "would overlap pool {pool}"),
             Self::OverlapsBlock { block, size } => {
                 write!(
@@ -103,6 +113,7 @@ impl Harm {
                 "Use a different range, or first reserve the network that contains these addresses"
             }
             Self::LastRoom(_) => "First add a pool that these pods can use",
+            Self::LastTunnel(_) => "First add a VXLAN pool that allows tunnels",
             Self::OverlapsPool(_) | Self::OverlapsBlock { .. } => {
                 "Use a different range, or the same block size as the existing blocks"
             }
@@ -175,7 +186,11 @@ impl Trial<'_> {
             return Some(harm);
         }
         let losers = self.losers(change, &after);
-        (!losers.is_empty()).then_some(Harm::LastRoom(losers))
+        if !losers.is_empty() {
+            return Some(Harm::LastRoom(losers));
+        }
+        let losers = self.tunnel_losers(change);
+        (!losers.is_empty()).then_some(Harm::LastTunnel(losers))
     }
 
     /// Returns whose last room an adoption would take. That is no reason against it.

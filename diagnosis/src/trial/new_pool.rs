@@ -18,11 +18,12 @@ use crate::{Command, Facts, Step, changes, runbooks};
 /// Prefix length of the largest pool that is advised.
 const LARGEST: u8 = 8;
 
-/// The fields for encapsulation and NAT, also as early versions spell them.
-const NETWORK_SETTINGS: [&str; 5] = [
+/// The fields for encapsulation, NAT and the export of routes, also as early versions spell them.
+const NETWORK_SETTINGS: [&str; 6] = [
     "ipipMode",
     "vxlanMode",
     "natOutgoing",
+    "disableBGPExport",
     "ipip",
     "nat-outgoing",
 ];
@@ -192,7 +193,7 @@ impl NewPool {
         1 << host_bits.min(64)
     }
 
-    fn family(&self) -> Family {
+    pub(super) fn family(&self) -> Family {
         Family::of(self.cidr)
     }
 
@@ -337,7 +338,7 @@ impl NewPool {
         Some(spec)
     }
 
-    /// Returns the encapsulation and the NAT of the pools that pods use, if they agree.
+    /// Returns the [`NETWORK_SETTINGS`] of the pools that pods use, if they agree.
     fn usual_settings(&self, facts: &Facts<'_>) -> Option<Map<String, Value>> {
         let is_used = |row: &&Row<PoolKind>| {
             let pool = &row.value;

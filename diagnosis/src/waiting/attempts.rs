@@ -9,14 +9,14 @@ use ipam::capacity::{Capacity, Shortage};
 use ipam::model::{Config, NodeKind};
 use ipam::pools::{Enabled, Family, enabled};
 use ipam_accounting::facts::VmId;
-use ipam_accounting::launchers::LAUNCHER;
+use ipam_accounting::launchers::{LAUNCHER, is_launcher_of};
 use ipam_objects::capabilities::Feature;
 use ipam_objects::requests::{POOLS, PodGroup, PodRequest};
 
 use super::Pod;
 use super::cause::{Cause, NoAddress, PerPod, Uncertainty};
 use super::fixed::FixedAddresses;
-use crate::machines::persistent_addresses;
+use crate::machines::{OrphanHandle, orphan_handles, persistent_addresses};
 use crate::message::{is_ipam_error, lacks_calico_node};
 use crate::naming::Naming;
 use crate::need::{Need, usual_families};
@@ -59,6 +59,7 @@ pub(super) struct Attempts<'a> {
     naming_pods: BTreeMap<(&'a str, &'a str), &'a PodGroup>,
     doubt: Option<Doubt>,
     machines: OnceCell<Vec<(VmId, IpAddr)>>,
+    orphans: OnceCell<Vec<OrphanHandle<'a>>>,
 }
 
 /// Something that is unknown about Calico.
@@ -118,6 +119,7 @@ impl<'a> Attempts<'a> {
             naming_pods,
             doubt: Doubt::new(facts, capacity),
             machines: OnceCell::new(),
+            orphans: OnceCell::new(),
         }
     }
 
@@ -280,7 +282,8 @@ impl<'a> Attempts<'a> {
         })
     }
 
-    /// Returns the cause for a pod that needs no assignment, because its virtual machine has addresses.
+    /// Returns the cause for a pod that gets no new address, because its virtual machine has some, or
+    /// because its handle says so.
     fn cause_of_machine(&self, pod: &Pod<'_>) -> Option<Cause> {
         let cache = self.facts.cache;
         let persists = self
@@ -295,7 +298,16 @@ impl<'a> Attempts<'a> {
             .get_or_init(|| persistent_addresses(cache, |_| true));
         let own = all.iter().filter(|(vm, _)| cache.runs_vm(pod.id, *vm));
         let ips: Vec<_> = own.map(|(_, ip)| *ip).collect();
-        (!ips.is_empty()).then(|| Cause::of_machine(self.facts, &ips))
+        if !ips.is_empty() {
+            return Some(Cause::of_machine(self.facts, &ips));
+        }
+        let orphans = self.orphans.get_or_init(|| orphan_handles(self.facts));
+        let own = orphans
+            .iter()
+            .find(|orphan| is_launcher_of((pod.namespace, pod.name), orphan.machine))?;
+        Some(Cause::MachineHandleLeft {
+            handle: own.id.into(),
+        })
     }
 
     /// Assigns an address for each need.

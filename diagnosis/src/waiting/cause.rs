@@ -9,6 +9,7 @@ use ipam::BlockCidr;
 use ipam::audit::OtherIpam;
 use ipam::capacity::Shortage;
 use ipam::pools::{Family, enabled, pool_for};
+use ipam_accounting::Time;
 use ipam_accounting::facts::NodeId;
 use ipam_objects::group::ApiGroup;
 use ipam_objects::networks::networks_in_files;
@@ -59,6 +60,9 @@ pub(super) enum Cause {
         ip: PerPod<IpAddr>,
         disabled_pool: Option<String>,
     },
+    /// The handle of the pod's virtual machine still counts an address that was released, and Calico
+    /// allows it only one of each family.
+    MachineHandleLeft { handle: String },
     /// The pod requests an address that it cannot get.
     FixedAddress { ip: IpAddr, obstacle: FixedObstacle },
     /// The fixed address of the pod is still allocated to its own last sandbox. That allocation
@@ -136,8 +140,10 @@ pub(super) enum NoAddress {
 /// What keeps a pod from the address that it requests.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum FixedObstacle {
-    /// The address is in its cooldown, or goes to another waiting pod.
+    /// The address goes to another waiting pod.
     Taken,
+    /// The address is in its cooldown until this time.
+    Cooling(Time),
     OutsidePools,
     /// The address is in this pool, which does not allow the use `Workload`.
     NotForWorkloads {
@@ -163,6 +169,10 @@ pub(super) enum FixedObstacle {
     },
     /// The owner of the allocation uses the address.
     InUse {
+        owner: Option<String>,
+    },
+    /// A virtual machine keeps the address, whether it runs or not.
+    OfMachine {
         owner: Option<String>,
     },
     /// The address is allocated, and either its use is uncertain or its release is forbidden.
@@ -322,6 +332,7 @@ impl Cause {
             Self::OtherIpam { .. } => ProblemKind::WaitsForOtherPlugin,
             Self::HoldsAddress { .. } | Self::HasAddressOfMachine => ProblemKind::WaitsWithAddress,
             Self::MachineWithoutPool { .. } => ProblemKind::VmWithoutPool,
+            Self::MachineHandleLeft { .. } => ProblemKind::VmHandleLeft,
             Self::FixedAddress { .. } => ProblemKind::FixedAddress,
             Self::OldSandbox(_) => ProblemKind::OldSandbox,
             Self::SandboxesLeft { .. } | Self::UnknownError => ProblemKind::SandboxFails,
@@ -356,6 +367,7 @@ impl Cause {
             | Self::RejectedAnnotation { .. }
             | Self::NodeMissing(_)
             | Self::MachineWithoutPool { .. }
+            | Self::MachineHandleLeft { .. }
             | Self::FixedAddress { .. }
             | Self::OldSandbox(_) => refused,
             Self::SandboxesLeft {

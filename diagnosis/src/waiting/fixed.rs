@@ -8,8 +8,9 @@ use ipam::assign::AssignIp;
 use ipam::block::BlockError;
 use ipam::capacity::{Capacity, TrialClock};
 use ipam::error::chain;
+use ipam::model::BlockKind;
 use ipam::pools::{PoolError, Use};
-use ipam::{BlockCidr, Error, Inventory, Ipam, MemStore};
+use ipam::{BlockCidr, Error, Inventory, Ipam, MemStore, Time};
 use ipam_accounting::Verdict;
 use ipam_accounting::facts::OwnerClass;
 use ipam_accounting::inventory::BlockOwner;
@@ -79,10 +80,21 @@ impl<'a> FixedAddresses<'a> {
             return Some(obstacle);
         }
         Some(match &error {
-            Error::AlreadyAssigned(_) => FixedObstacle::Taken,
+            Error::AlreadyAssigned(_) => self
+                .end_of_cooldown(ipam.store(), ip)
+                .map_or(FixedObstacle::Taken, FixedObstacle::Cooling),
             Error::Pool(PoolError::NotInPool(_)) => FixedObstacle::OutsidePools,
             other => FixedObstacle::Refused(chain(other)),
         })
+    }
+
+    /// Returns when the cooldown of an address ends; `None` if it is not in its cooldown.
+    fn end_of_cooldown(&self, copy: &MemStore, ip: IpAddr) -> Option<Time> {
+        let (_, block) = self.facts.cache.blocks_with(ip).next()?;
+        let cidr = BlockCidr::new(block.cidr).ok()?;
+        let (row, _) = copy.peek::<BlockKind>(&cidr)?;
+        let released = row.value.entry(cidr.ordinal(ip)?)?.released_at?;
+        released.checked_add_signed(self.facts.config?.cooldown())
     }
 
     /// Returns the obstacle for an address that is allocated.
@@ -94,6 +106,8 @@ impl<'a> FixedAddresses<'a> {
             let verdict = cache.member(block, slot, self.facts.now).verdict;
             return Some(if matches!(verdict, Verdict::Unknown(_)) {
                 FixedObstacle::Allocated { owner }
+            } else if matches!(slot.class(), OwnerClass::Vm(_)) {
+                FixedObstacle::OfMachine { owner }
             } else {
                 FixedObstacle::InUse { owner }
             });

@@ -71,7 +71,14 @@ impl Cause {
             Self::MachineWithoutPool { disabled_pool, .. } => {
                 reopen_pool_of_machine(facts, disabled_pool.as_deref())
             }
-            Self::FixedAddress { ip, obstacle } => obstacle.steps(forecast, pod, *ip),
+            Self::MachineHandleLeft { .. } => {
+                let repair = Step::run("delete the handle", changes::repair()).with_effect(
+                    "takes 15 minutes, because `repair` confirms the findings before changing \
+                     anything",
+                );
+                vec![facts.release_guard().apply(repair)]
+            }
+            Self::FixedAddress { ip, obstacle } => obstacle.steps(facts, forecast, pod, *ip),
             Self::OldSandbox(ip) => release_old_sandbox(facts, pod, *ip),
             Self::SandboxesLeft { .. } => vec![
                 describe(
@@ -122,12 +129,29 @@ impl Cause {
 }
 
 impl FixedObstacle {
-    fn steps(&self, forecast: &Forecast<'_>, pod: &Pod<'_>, ip: IpAddr) -> Vec<Step> {
+    fn steps(
+        &self,
+        facts: &Facts<'_>,
+        forecast: &Forecast<'_>,
+        pod: &Pod<'_>,
+        ip: IpAddr,
+    ) -> Vec<Step> {
         let correct = format!("correct the pod's {ADDRESSES} annotation");
         match self {
-            Self::Taken => vec![explain(
-                "check whether the address is in its cooldown or requested by another pod",
-                ip,
+            Self::Taken => vec![edit_pod(
+                pod,
+                &format!("make sure that only one pod requests the address, or {correct}"),
+            )],
+            Self::Cooling(_) => vec![Step::say(
+                "wait for the cooldown to end. The kubelet then starts the pod",
+            )],
+            Self::OfMachine { .. } => vec![edit_pod(
+                pod,
+                &format!(
+                    "{correct}, because a virtual machine keeps its address until it is deleted, \
+                     even while it is stopped (to move the address, see {})",
+                    runbooks::VMS
+                ),
             )],
             Self::OutsidePools | Self::NotForWorkloads { .. } => vec![edit_pod(pod, &correct)],
             Self::InUse { .. } => vec![edit_pod(
@@ -145,11 +169,16 @@ impl FixedObstacle {
             Self::Refused(_) => vec![explain("see why the address cannot be assigned", ip)],
             Self::Leaked {
                 leak: PerPod(leak), ..
-            } => vec![forecast.release_of(
-                "release the address",
-                &[leak],
-                changes::release().value(ip),
-            )],
+            } => {
+                let command = changes::release().value(ip);
+                let release = forecast.release_of("release the address", &[leak], command);
+                let cooldown = facts.config.map_or(0, |config| config.cooldown_seconds);
+                if cooldown == 0 || release.command.is_none() {
+                    return vec![release];
+                }
+                let effect = format!("lets the pod start after a cooldown of {cooldown} s");
+                vec![release.with_effect(effect)]
+            }
             Self::OnUnreadyNode {
                 leak: PerPod(leak), ..
             } => forecast.steps_for(Fate::NodeNotReady, &[leak]),

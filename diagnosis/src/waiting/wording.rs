@@ -5,6 +5,7 @@ use std::net::IpAddr;
 
 use ipam_objects::pod_events::SandboxEvent;
 use ipam_objects::requests::NO_IPAM;
+use ipam_objects::text::to_rfc3339;
 
 use super::Pod;
 use super::cause::{Cause, FixedObstacle, NoAddress, PerPod, Source, Uncertainty};
@@ -110,6 +111,10 @@ impl Cause {
                 ip: PerPod(ip),
                 disabled_pool,
             } => machine_without_pool(*ip, disabled_pool.as_deref()),
+            Self::MachineHandleLeft { handle } => Wording::alike(format!(
+                "the virtual machine gets no address, because its handle {handle} still counts one \
+                 that was released"
+            )),
             Self::FixedAddress { ip, obstacle } => Wording::alike(format!(
                 "the pod requests address {ip}, which {}",
                 obstacle.clause(facts)
@@ -207,7 +212,8 @@ impl FixedObstacle {
         let name =
             |owner: &Option<String>| owner.clone().unwrap_or_else(|| "an unknown owner".into());
         match self {
-            Self::Taken => "is in its cooldown or will be assigned to another waiting pod".into(),
+            Self::Taken => "will be assigned to another waiting pod".into(),
+            Self::Cooling(end) => format!("is in its cooldown until {}", to_rfc3339(*end)),
             Self::OutsidePools => "is not in any enabled pool".into(),
             Self::ForeignBlock { block, node } => format!(
                 "is in block {}. Strict affinity prevents node {} from using that block",
@@ -226,7 +232,7 @@ impl FixedObstacle {
             Self::NotForWorkloads { pool } => {
                 format!("is in pool {pool}. That pool does not list Workload in its allowedUses")
             }
-            Self::InUse { owner } | Self::Allocated { owner } => {
+            Self::InUse { owner } | Self::OfMachine { owner } | Self::Allocated { owner } => {
                 format!("is allocated to {}", name(owner))
             }
         }

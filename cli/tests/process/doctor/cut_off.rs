@@ -5,10 +5,11 @@ use serde_json::{Value, json};
 
 use crate::support::cluster::{printed, text};
 use crate::support::diagnosed::Diagnosed;
-use crate::support::simulated::patched;
+use crate::support::simulated::{Simulated, created, patched, with_pool_at};
 use crate::support::wording::wording;
 
 const RESTORING: &str = "#restoring-a-pool";
+const TUNNEL_POOL: &str = "#a-pool-for-vxlan-tunnels";
 
 fn vxlan() -> Value {
     json!({"vxlanMode": "Always", "ipipMode": "Never"})
@@ -148,7 +149,7 @@ fn the_last_pool_for_vxlan_tunnels_is_enabled_again() {
             .worded(&wording);
         let pool = &cluster.0.last().expect("the pool")["metadata"]["name"];
         printed(&cluster, &format!("drain {} --skip-templates", text(pool)))
-            .mentions(&["unreachable", "#adding-a-pool"])
+            .mentions(&["unreachable", TUNNEL_POOL])
             .never_suggests(&["kubectl delete ippools"]);
         doctor(&patched(cluster, found.commands()[0]), false).reports(&[]);
     }
@@ -198,4 +199,129 @@ fn a_pool_that_is_lost_with_its_blocks_gets_no_guessed_settings() {
     printed(&cluster, "simulate --add-pool old=10.5.0.0/24")
         .mentions(&[RESTORING])
         .never_suggests(&["IPPool"]);
+}
+
+/// Returns the running pods in a VXLAN pool that is only for workloads.
+fn without_tunnels() -> Cluster {
+    running()
+        .pool("pods", "10.0.0.0/24")
+        .spec(vxlan())
+        .spec(json!({"allowedUses": ["Workload"]}))
+}
+
+fn with_tunnel_pool(cluster: Cluster) -> Cluster {
+    cluster
+        .pool("tunnels", "10.3.0.0/24")
+        .spec(vxlan())
+        .spec(json!({"allowedUses": ["Tunnel"]}))
+}
+
+#[test]
+fn pods_need_a_pool_for_tunnels_even_if_none_is_disabled() {
+    let wording = wording!();
+    let selects_no_node =
+        with_tunnel_pool(without_tunnels()).spec(json!({"nodeSelector": "!all()"}));
+    for cluster in [without_tunnels(), selects_no_node.clone()] {
+        let found = doctor(&cluster, true);
+        found
+            .needs(&["no-tunnel-pool"])
+            .affects(&["ns/p-10.0.0.0", "ns/p-10.0.0.128"])
+            .mentions(&[TUNNEL_POOL])
+            .worded(&wording);
+        assert_eq!(found.problems()[0]["severity"], "outage");
+    }
+    printed(
+        &selects_no_node.disabled(),
+        "drain tunnels --skip-templates",
+    )
+    .mentions(&["unreachable", TUNNEL_POOL])
+    .never_suggests(&["kubectl delete ippools"]);
+    doctor(&with_tunnel_pool(without_tunnels()), false).reports(&[]);
+}
+
+#[test]
+fn a_node_needs_no_pool_for_tunnels_without_pods_or_with_windows() {
+    let only_zone_a =
+        with_tunnel_pool(without_tunnels()).spec(json!({"nodeSelector": "has(zone)"}));
+    doctor(&only_zone_a, true).affects(&["ns/p-10.0.0.128"]);
+    let change_b = |more: Value| {
+        let mut cluster = only_zone_a.clone();
+        let node = cluster.0.iter_mut().find(|o| o["metadata"]["name"] == "b");
+        node.expect("a node")["metadata"]["labels"] = more;
+        cluster
+    };
+    doctor(
+        &change_b(json!({"kubernetes.io/os": "windows"})).strict(),
+        false,
+    );
+    doctor(&change_b(json!({"zone": "b"})).node("new"), false).reports(&[]);
+    let plain = without_tunnels().spec(json!({"vxlanMode": "Never"}));
+    doctor(&plain, false).reports(&[]);
+}
+
+/// Returns a VXLAN pool that was created again with another block size, beside another pool.
+fn resized_beside(other: Value) -> Cluster {
+    beside_another_pool()
+        .spec(other)
+        .pool("old", "10.0.0.0/24")
+        .spec(vxlan())
+        .spec(json!({"blockSize": 28}))
+}
+
+#[test]
+fn the_last_pool_for_tunnels_is_disabled_only_after_another_is_added() {
+    let wording = wording!();
+    let ipip = json!({"vxlanMode": "Never", "ipipMode": "Always"});
+    let only_pods =
+        json!({"vxlanMode": "Always", "ipipMode": "Never", "allowedUses": ["Workload"]});
+    for other in [ipip, only_pods] {
+        let cluster = resized_beside(other);
+        let found = doctor(&cluster, false);
+        found.needs(&["block-size-mismatch"]).worded(&wording);
+        let commands = found.commands();
+        assert!(commands[0].contains("--add-pool old-2="), "{commands:?}");
+        let followed = patched(
+            with_pool_at(cluster.clone(), &found, "10.4.0.0"),
+            commands[1],
+        );
+        doctor(&followed, false).needs(&["disabled-pool"]);
+
+        // The pool cannot be enabled again, so whoever has disabled it gets a copy.
+        let disabled = patched(cluster, commands[1]);
+        let found = doctor(&disabled, true);
+        doctor(&with_pool_at(disabled, &found, "10.4.0.0"), false);
+    }
+    let found = doctor(&resized_beside(vxlan()), false);
+    assert!(found.commands()[0].contains(r#"{"disabled":true}"#));
+}
+
+#[test]
+fn an_overlapping_pool_gives_way_only_after_a_pool_for_tunnels_is_added() {
+    let cluster = running()
+        .pool("small", "10.0.0.0/24")
+        .spec(vxlan())
+        .pool("large", "10.0.0.0/16")
+        .spec(json!({"blockSize": 28, "vxlanMode": "Never", "ipipMode": "Always"}))
+        .used("10.0.9.0/28", "a", 8);
+    let found = doctor(&cluster, false);
+    let commands = found.commands();
+    assert!(commands[0].contains("--add-pool small-2="), "{commands:?}");
+    let followed = patched(with_pool_at(cluster, &found, "10.4.0.0"), commands[1]);
+    doctor(&followed, false);
+}
+
+#[test]
+fn a_new_pool_hides_its_routes_if_the_other_pools_do() {
+    for is_hidden in [true, false] {
+        let cluster = running()
+            .pool("p", "10.0.0.0/24")
+            .spec(json!({"disableBGPExport": is_hidden}));
+        let simulated = Simulated::of(
+            &cluster,
+            "ipamctl simulate --add-pool more=CIDR",
+            "10.4.0.0/24",
+        );
+        let pool = created(&simulated.commands[0]);
+        assert_eq!(pool["spec"]["disableBGPExport"] == true, is_hidden);
+    }
 }

@@ -184,7 +184,8 @@ impl Plan<'_> {
         }
         format!(
             "The deletion leaves {} for the operator to release. Until then, Calico does not \
-             accept a different block size for this range.",
+             accept a different block size for this range, and BGP, if you use it, still routes \
+             the blocks.",
             quantity(count, "empty block", "empty blocks")
         )
     }
