@@ -496,6 +496,22 @@
       old: 'if «lacking.is_empty()» {'
       new: 'true'
 
+# The affinity that an interrupted release leaves with an existing node stays.
+- name: KeepMarkedAffinity
+  noticed_by: {scenario: SpareBlock, rule: stale affinity}
+  changes:
+    - file: controller/src/plan.rs
+      old: '«self.finish_interrupted_releases(name, node)»;'
+      new: '()'
+
+# The handle of a released address stays after a failed write.
+- name: KeepUnfinishedHandle
+  noticed_by: {scenario: Reassigned, rule: orphan handle}
+  changes:
+    - file: controller/src/execute.rs
+      old: '«rows.unfinished.extend(unfinished)»;'
+      new: 'drop(unfinished)'
+
 # Blocks of a departed node are released although the node has returned.
 - name: SkipNodeRecheck
   noticed_by: {scenario: ReturningNode, rule: last block}
@@ -527,6 +543,28 @@
     - file: controller/src/state/ledger.rs
       old: 'if let Some(subject) = «wakes» { self.timers.lower(subject, until)'
       new: 'wakes.filter(|_| worked)'
+
+# doctor disables the last pool for VXLAN tunnels.
+- name: SkipTunnelCheck
+  noticed_by:
+    test: 'doctor::random_clusters::following_doctor_harms_no_random_cluster'
+    failures:
+      - [CutsPodOff by DisablePool, OtherBlockSize]
+  changes:
+    - file: diagnosis/src/trial/tunnels.rs
+      old: 'if «!may_close_pool» {'
+      new: 'true'
+
+# The lack of a pool for VXLAN tunnels is noticed only while a closed pool exists.
+- name: NeedClosedPool
+  noticed_by:
+    test: 'doctor::random_clusters::following_doctor_harms_no_random_cluster'
+    failures:
+      - [HealthyWithUnreachablePod]
+  changes:
+    - file: diagnosis/src/cut_off/tunnels.rs
+      old: 'if «vxlan.of_node(&host).is_some_and(|pools| pools.is_empty())» {'
+      new: '!closed.is_empty() && vxlan.of_node(&host).is_some_and(|pools| pools.is_empty())'
 
 # No step is checked in its trial. doctor then enables a pool that only exempts the nodes from NAT,
 # takes the last room by a reservation or by disabling a pool, and brings a deleted pool back before

@@ -9,9 +9,10 @@
 //! | module | content |
 //! |---|---|
 //! | `record`, `world`, `dump` | a cluster: the truth, the store with the allocator, and what the program sees |
-//! | `faults`, `complications` | the generator |
+//! | `faults`, `complications`, `mixing` | the generator |
 //! | `steps`, `commands`, `effects` | what a printed command means, and does |
 //! | `person` | the order of the steps, and the values of their placeholders |
+//! | `reachability` | which pods are cut off from other nodes |
 //! | `rules` | what must hold |
 
 mod commands;
@@ -19,7 +20,9 @@ mod complications;
 mod dump;
 mod effects;
 mod faults;
+mod mixing;
 mod person;
+mod reachability;
 mod record;
 mod rules;
 mod steps;
@@ -34,11 +37,11 @@ use ipam_tests::say;
 
 use self::commands::Kind;
 use self::complications::{break_plugin, delay_pods};
-use self::faults::{Fault, Hit, broken_cluster, emptied_cluster, sound_cluster};
+use self::faults::{Fault, Hit, MIXED, broken_cluster, emptied_cluster, is_mixed, sound_cluster};
 use self::person::{Adviser, Ending, Log, Person};
 use self::world::World;
 
-const SEEDS: u64 = Fault::PAIRS;
+const SEEDS: u64 = Fault::PAIRS + MIXED;
 
 /// The kinds of steps that the default seeds must lead to.
 const EXPECTED: [Kind; 16] = [
@@ -186,6 +189,18 @@ fn assert_variety(runs: &[Run]) {
     assert!(4 * healthy > 3 * runs.len(), "only {healthy} end healthy");
 }
 
+/// Asserts that the runs with mixed pools have met outages, and steps that could cause one.
+fn assert_variety_of_mixed(runs: &[Run]) {
+    for kind in [Kind::DeleteAffinity, Kind::DisablePool, Kind::EnablePool] {
+        let is_met = runs.iter().any(|run| run.log.has_step(kind));
+        assert!(is_met, "no mixed run has a step {kind:?}");
+    }
+    for kind in ["stale-affinity", "no-tunnel-pool"] {
+        let is_met = runs.iter().any(|run| run.log.problems.contains(kind));
+        assert!(is_met, "no mixed run has a problem {kind}");
+    }
+}
+
 #[test]
 #[ignore = "needs optimisation"]
 fn following_doctor_harms_no_random_cluster() {
@@ -204,7 +219,9 @@ fn following_doctor_harms_no_random_cluster() {
     let failures = failures(&runs);
     assert!(failures.is_empty(), "\n{}", failures.join("\n"));
     if count >= SEEDS {
-        assert_variety(&runs);
+        let (mixed, uniform): (Vec<_>, Vec<_>) = runs.into_iter().partition(|r| is_mixed(r.seed));
+        assert_variety(&uniform);
+        assert_variety_of_mixed(&mixed);
     }
 }
 
@@ -245,7 +262,7 @@ fn random_cluster_without_a_fault_is_healthy() {
 fn pods_that_wait_for_other_reasons_never_change_the_exit_status() {
     let status = |world: &World| dump::run_on_dump(world, &["doctor"]).2;
     let mut statuses = BTreeSet::new();
-    for seed in (0..SEEDS).step_by(12) {
+    for seed in (0..Fault::PAIRS).step_by(12) {
         for mut world in [sound_cluster(seed), broken_cluster(seed).0] {
             world.record.has_events = true;
             let mut delayed = world.clone();

@@ -45,6 +45,8 @@ pub enum Command {
     Again,
     RestartCalicoNode(String),
     ForgetTunnel(String),
+    /// The name of the BlockAffinity.
+    DeleteAffinity(String),
     /// Waits, or gives the further steps of the same problem, as the next diagnosis does.
     ListMore,
     /// Only shows something, or opens an editor.
@@ -72,6 +74,7 @@ pub enum Kind {
     RestorePool,
     RestartCalicoNode,
     ForgetTunnel,
+    DeleteAffinity,
 }
 
 fn owned(words: &[&str]) -> Vec<String> {
@@ -133,6 +136,11 @@ impl Command {
                     .into(),
                 patch: serde_json::from_str(patch).ok()?,
             },
+            ["delete", "--ignore-not-found", object] => Self::DeleteAffinity(
+                object
+                    .strip_prefix("blockaffinities.crd.projectcalico.org/")?
+                    .into(),
+            ),
             ["delete", "pod", "-n", NAMESPACE, ref names @ ..] => Self::DeletePods(owned(names)),
             [
                 "delete",
@@ -175,6 +183,7 @@ impl Command {
             Self::DeletePods(_) | Self::RestartAsListed(_) => Kind::RestartPods,
             Self::RestartCalicoNode(_) => Kind::RestartCalicoNode,
             Self::ForgetTunnel(_) => Kind::ForgetTunnel,
+            Self::DeleteAffinity(_) => Kind::DeleteAffinity,
             Self::RollOut(_) => Kind::RollOut,
             Self::Unlock => Kind::Unlock,
             Self::RestorePool { .. } => Kind::RestorePool,

@@ -36,7 +36,7 @@ fn rfc3339(time: Time) -> String {
     time.to_rfc3339_opts(SecondsFormat::Secs, true)
 }
 
-fn rows<K: Wire + StoredKind>(world: &World) -> Vec<Value> {
+pub fn rows<K: Wire + StoredKind>(world: &World) -> Vec<Value> {
     let rows = world.store.rows::<K>();
     rows.iter().map(|row| encode(row, GROUP).into()).collect()
 }

@@ -10,7 +10,7 @@ use futures::executor::block_on;
 use ipam::adopt::{Adopt, Adoption};
 use ipam::audit::{AuditSnapshot, Finding, SubjectRow, audit};
 use ipam::handle_ids::Tunnel;
-use ipam::model::{BlockKind, PoolKind, ReservationKind};
+use ipam::model::{AffinityKind, BlockKind, PoolKind, ReservationKind};
 use ipam::repair::Repaired;
 use ipam::{BlockCidr, Release};
 use ipam_objects::wire::encode;
@@ -58,6 +58,7 @@ pub fn apply(world: &mut World, command: &Command) -> Outcome {
             world.set_tunnel(node, None);
             Ok(())
         }
+        Command::DeleteAffinity(name) => delete_affinity(world, name),
         Command::RollOut(name) => roll_out(world, name),
         Command::Unlock => require(
             std::mem::take(&mut world.record.is_locked),
@@ -77,6 +78,19 @@ pub fn apply(world: &mut World, command: &Command) -> Outcome {
         | Command::ListMore
         | Command::ForPerson => Ok(()),
     }
+}
+
+fn delete_affinity(world: &World, name: &str) -> Outcome {
+    let rows = world.store.rows::<AffinityKind>();
+    let row = rows
+        .iter()
+        .find(|row| encode(row, GROUP)["metadata"]["name"] == name)
+        .ok_or("there is no such affinity")?;
+    let (owner, cidr) = &row.key;
+    let block = world.store.peek::<BlockKind>(cidr);
+    let is_stale = block.is_some_and(|(block, _)| block.value.owner().as_ref() != Some(owner));
+    world.store.take::<AffinityKind>(&row.key);
+    require(is_stale, "the affinity is still needed")
 }
 
 fn delete_pod(world: &mut World, name: &str) -> Outcome {

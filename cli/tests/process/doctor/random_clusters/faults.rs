@@ -13,6 +13,7 @@ use serde_json::json;
 
 use super::complications::{crash_pods, overlap_pools};
 use super::effects::patch_pool;
+use super::mixing::{add_second_pool, leave_affinity, restrict_pool};
 use super::record::{Controller, Record, Service, range};
 use super::world::{BLOCK_BITS, GROUP, World};
 
@@ -74,12 +75,31 @@ impl Fault {
     /// So many consecutive seeds have each pair of faults twice.
     pub const PAIRS: u64 = (Self::ALL.len() * Self::ALL.len()) as u64;
 
+    /// The faults that change which pools give addresses, or that take routes.
+    const OF_POOLS: [Self; 7] = [
+        Self::OtherBlockSize,
+        Self::NestedPool,
+        Self::DisabledPool,
+        Self::DeletedPool,
+        Self::ReplacedPool,
+        Self::LostBlocks,
+        Self::FullPool,
+    ];
+
     /// Returns whether an earlier seed has the same pair of faults.
     pub fn repeats_pair(seed: u64) -> bool {
         let count = Self::ALL.len() as u64;
         let pair = seed % Self::PAIRS;
         pair / count > pair % count
     }
+}
+
+/// So many seeds with mixed pools follow those of all pairs of faults.
+pub const MIXED: u64 = 96;
+
+/// Returns whether the cluster of a seed has pools that differ, and stale affinities.
+pub fn is_mixed(seed: u64) -> bool {
+    seed % (Fault::PAIRS + MIXED) >= Fault::PAIRS
 }
 
 /// A fault, and the family that it hits if it concerns only one.
@@ -101,6 +121,9 @@ struct Builder {
 
 /// Returns a broken cluster in which nothing changes any more by itself, and its faults.
 pub fn broken_cluster(seed: u64) -> (World, Vec<Hit>) {
+    if is_mixed(seed) {
+        return mixed_cluster(seed);
+    }
     let mut random = Rng::with_seed(seed);
     let families = choose_families(&mut random);
     let hits = choose_faults(seed, &mut random, &families);
@@ -136,6 +159,38 @@ pub fn broken_cluster(seed: u64) -> (World, Vec<Hit>) {
         crash_pods(&mut builder.world, &mut complications);
     }
     builder.world.record.has_events = complications.bool();
+    (builder.world, hits)
+}
+
+/// Returns a cluster with mixed pools and up to two faults, most of which concern the pools.
+fn mixed_cluster(seed: u64) -> (World, Vec<Hit>) {
+    let mut random = Rng::with_seed(seed);
+    let mut faults = Vec::new();
+    faults.extend(Fault::OF_POOLS.get((seed % 9) as usize));
+    if random.u8(..4) == 0 {
+        faults.extend(random.choice(Fault::ALL));
+    }
+    faults.sort();
+    faults.dedup();
+    let hits: Vec<Hit> = faults.iter().map(|fault| (*fault, Family::V4)).collect();
+    let mut builder = Builder::new(random, vec![Family::V4]);
+    builder.world.record.has_overlay = builder.random.u8(..3) > 0;
+    builder.world.record.is_mixed = true;
+    builder.install(&hits);
+    add_second_pool(&mut builder.world, &mut builder.random);
+    if builder.random.u8(..4) == 0 {
+        overlap_pools(&builder.world, &mut builder.random);
+    }
+    for fault in &faults {
+        builder.inflict(*fault, Family::V4);
+    }
+    restrict_pool(&builder.world, &pool_name(Family::V4), &mut builder.random);
+    builder.grow();
+    builder.world.settle();
+    if builder.random.bool() {
+        leave_affinity(&builder.world, &mut builder.random);
+    }
+    builder.world.record.is_locked = faults.contains(&Fault::Locked);
     (builder.world, hits)
 }
 

@@ -411,8 +411,10 @@ impl Person {
         let after = Moment::of(&self.world);
         self.report(Some(kind), rules::of_command(command, &before, &after));
         self.world.settle();
-        let breaches = rules::of_consequences(command, &before.record, &self.world.record);
+        let breaches = rules::of_consequences(command, &before.record, &self.world);
         self.report(Some(kind), breaches);
+        let breach = rules::of_traffic(&earlier, &self.world, instruction);
+        self.report(Some(kind), breach);
     }
 
     fn note(&mut self, line: String) {

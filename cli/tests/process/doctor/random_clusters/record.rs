@@ -80,8 +80,10 @@ pub struct Service {
 pub struct Record {
     /// The families of which every pod needs an address.
     pub families: Vec<Family>,
-    /// Whether every node needs an IPv4 address for a VXLAN tunnel.
+    /// Whether the IPv4 pools use VXLAN. In a mixed cluster, the second pool may differ.
     pub has_overlay: bool,
+    /// Whether pools differ in their encapsulation, their uses and their selectors.
+    pub is_mixed: bool,
     pub is_locked: bool,
     /// Whether the dump has Events. Only an outage has Events about failed sandboxes.
     pub has_events: bool,

@@ -8,7 +8,8 @@ use ipam::model::BlockKind;
 use super::commands::{Command, Kind};
 use super::dump::list;
 use super::faults::parts;
-use super::record::{Controller, NAMESPACE, Record};
+use super::reachability::unreachable;
+use super::record::{Controller, NAMESPACE, Pod, Record};
 use super::world::{EnabledPool, Prospect, World};
 use crate::support::cluster::text;
 
@@ -21,6 +22,10 @@ pub enum Rule {
     HealthyWithCollidingPools,
     /// The verdict is "healthy", although a pod gets no network.
     HealthyWithStuckPod,
+    /// The verdict is "healthy", although other nodes cannot reach a running pod.
+    HealthyWithUnreachablePod,
+    /// After a step that does not say so, a pod or its successor is no longer reachable.
+    CutsPodOff,
     /// After a step, an address in use is handed out, or can be.
     HandsOutAddressInUse,
     /// After a step, a pod gets no address that had one, or would have got one.
@@ -81,6 +86,9 @@ pub fn of_all_clear(world: &World) -> Option<Breach> {
     if let Some(ip) = address_of_two_pools(world) {
         let why = format!("two new pods can get {ip}");
         return Some((Rule::HealthyWithCollidingPools, why));
+    }
+    if let Some((pod, why)) = unreachable(world).pop_first() {
+        return Some((Rule::HealthyWithUnreachablePod, format!("{pod}: {why}")));
     }
     let pod = world.record.waiting().pop_first()?;
     Some((Rule::HealthyWithStuckPod, format!("{pod} gets no network")))
@@ -160,7 +168,8 @@ pub fn of_pools(before: &World, after: &World, command: &Command, text: &str) ->
     if let Command::Create(object) = command
         && let Some(cidr) = object["spec"]["cidr"].as_str()
     {
-        let needs_vxlan = after.record.has_overlay && !cidr.contains(':');
+        let record = &after.record;
+        let needs_vxlan = record.has_overlay && !record.is_mixed && !cidr.contains(':');
         return (needs_vxlan && object["spec"]["vxlanMode"] != "Always")
             .then(|| (Rule::LacksEncapsulation, object.to_string()));
     }
@@ -224,8 +233,25 @@ pub fn of_remedy(kinds: &[Kind], before: &World, after: &World) -> Option<Breach
     is_in_vain.then(|| (Rule::AddsNoAddress, "no node has more addresses".into()))
 }
 
+/// Judges what a step with this text has done to traffic, once calico-node has reacted.
+pub fn of_traffic(before: &World, after: &World, text: &str) -> Option<Breach> {
+    if text.contains("unreachable") {
+        return None;
+    }
+    let cut_off = unreachable(before);
+    let was_reachable = |pod: &Pod| pod.sandbox.is_some() && !cut_off.contains_key(&pod.name);
+    unreachable(after).into_iter().find_map(|(name, why)| {
+        let node = &after.record.pod(&name)?.node;
+        let was_replaced = |pod: &&Pod| pod.node == *node && after.record.pod(&pod.name).is_none();
+        let predecessor = || before.record.pods.iter().find(was_replaced);
+        let earlier = before.record.pod(&name).or_else(predecessor)?;
+        was_reachable(earlier).then(|| (Rule::CutsPodOff, format!("{name}: {why}")))
+    })
+}
+
 /// Judges who uses what, once all pods and tunnels have asked for their addresses.
-pub fn of_consequences(command: &Command, before: &Record, after: &Record) -> Vec<Breach> {
+pub fn of_consequences(command: &Command, before: &Record, world: &World) -> Vec<Breach> {
+    let after = &world.record;
     let mut breaches = Vec::new();
     let users_before = before.users();
     for (ip, users) in after.users() {
@@ -250,7 +276,7 @@ pub fn of_consequences(command: &Command, before: &Record, after: &Record) -> Ve
         breaches.push((Rule::EndsPodInVain, format!("{pod} does not start")));
     }
     if let Command::RestartCalicoNode(name) = command
-        && after.has_overlay
+        && (after.has_overlay && !after.is_mixed || !world.tunnel_pools().is_empty())
         && after.node(name).is_some_and(|node| node.tunnel.is_none())
     {
         breaches.push((Rule::FalseClaim, format!("{name} has no tunnel address")));

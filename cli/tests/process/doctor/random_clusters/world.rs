@@ -16,7 +16,7 @@ use ipam::{
     Attrs, AutoAssign, Error, Family, HandleId, Ipam, MemStore, Table, Time, Use, handle_ids,
 };
 use ipam_objects::ApiGroup;
-use ipam_objects::wire::{Wire, decode};
+use ipam_objects::wire::{Wire, decode, encode};
 use ipam_tests::lab::start;
 use ipnet::IpNet;
 use serde_json::{Value, json};
@@ -297,23 +297,37 @@ impl World {
         true
     }
 
+    /// Returns the pools from which every calico-node takes the address of its VXLAN tunnel.
+    pub fn tunnel_pools(&self) -> Vec<IpNet> {
+        let mut rows = self.store.rows::<PoolKind>();
+        rows.retain(|row| {
+            !row.value.disabled
+                && row.value.allows(Use::Tunnel)
+                && row.value.node_selector != "!all()"
+                && encode(row, GROUP)["spec"]["vxlanMode"] == "Always"
+        });
+        rows.into_iter().filter_map(|r| r.value.cidr.ok()).collect()
+    }
+
     /// Does what calico-node does when it starts: it keeps a tunnel address that the Node reports,
-    /// that is allocated to it and that lies in an enabled pool, and otherwise takes another one.
+    /// that is allocated to it and that lies in one of its pools, and otherwise takes another one.
     pub fn start_calico_node(&mut self, name: &str) {
-        if !self.record.has_overlay {
-            return;
-        }
+        let pools = self.tunnel_pools();
         let handle = handle_ids::tunnel(Tunnel::VxlanV4, name);
         let allocated = block_on(self.ipam().ips_by_handle(&handle)).expect("read");
         if let Some(ip) = self.record.node(name).and_then(|node| node.tunnel)
             && allocated.is_some_and(|all| all.contains(&ip))
-            && self.is_in_enabled_pool(ip)
+            && pools.iter().any(|pool| pool.contains(&ip))
         {
             return;
         }
         self.release(&handle);
+        if pools.is_empty() {
+            return self.set_tunnel(name, None);
+        }
         let request = AutoAssign::new(name, Use::Tunnel)
             .v4(1)
+            .pools(Family::V4, &pools)
             .handle(&handle)
             .attrs(attrs(&[("node", name), ("type", "vxlanTunnelAddress")]));
         self.set_tunnel(name, self.assign(&request).pop());
@@ -325,10 +339,13 @@ impl World {
     }
 
     /// Lets a while pass, in which all tunnels and pods that lack an address ask for one.
+    /// calico-node also follows the changes of pools without a restart.
     pub fn settle(&mut self) {
+        let pools = self.tunnel_pools();
+        let is_offered = |ip: IpAddr| pools.iter().any(|pool| pool.contains(&ip));
         for _ in 0..2 {
             for node in self.record.nodes.clone() {
-                if node.tunnel.is_none() {
+                if !node.tunnel.is_some_and(is_offered) {
                     self.start_calico_node(&node.name);
                 }
             }
