@@ -18,7 +18,37 @@ pub const NODES: [&str; 2] = ["n1", "n2"];
 pub const BRIDGE: &str = "172.31.0.1";
 /// The range of the pool `main`.
 pub const MAIN: &str = "10.70.0.0/24";
-pub const FELIX: &str = "calico-felix";
+const FELIX: &str = "calico-felix";
+
+/// How the nodes route the traffic of pods.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Network {
+    Vxlan,
+    DualStackVxlan,
+    /// No encapsulation, and a mesh of confd and BIRD.
+    Bgp,
+}
+
+impl Network {
+    /// Returns the network of a scenario.
+    pub fn for_scenario(name: &str) -> Self {
+        if name.starts_with("bgp-") {
+            Self::Bgp
+        } else if name.ends_with("dual-stack") {
+            Self::DualStackVxlan
+        } else {
+            Self::Vxlan
+        }
+    }
+
+    /// Returns the programs of a node that write its routes.
+    pub fn routing_programs(self) -> &'static [&'static str] {
+        match self {
+            Self::Vxlan | Self::DualStackVxlan => &[FELIX],
+            Self::Bgp => &[FELIX, "confd", "bird"],
+        }
+    }
+}
 
 pub struct Folders {
     pub calico: PathBuf,
@@ -37,7 +67,7 @@ pub struct Cluster {
     pub pods: BTreeMap<String, Pod>,
     pub folders: Folders,
     pub kubeconfig: String,
-    is_dual_stack: bool,
+    pub network: Network,
     agents: Vec<Process>,
     _plane: ControlPlane,
 }
@@ -56,7 +86,7 @@ fn calico(kind: &str, name: &str, spec: Value) -> Value {
 
 impl Cluster {
     /// Starts a cluster with the pool `main`, perhaps `main-v6`, and a pod on each node.
-    pub async fn start(folders: Folders, is_dual_stack: bool) -> Self {
+    pub async fn start(folders: Folders, network: Network) -> Self {
         assert_isolated();
         ip("link set lo up");
         ip("link add hub address 02:00:00:00:00:01 up type bridge");
@@ -74,7 +104,7 @@ impl Cluster {
             pods: BTreeMap::new(),
             folders,
             kubeconfig: access.display().to_string(),
-            is_dual_stack,
+            network,
             agents: Vec::new(),
             _plane: plane,
         };
@@ -84,6 +114,10 @@ impl Cluster {
             cluster.add_pod(&format!("first-{node}"), node, None).await;
         }
         cluster
+    }
+
+    fn is_dual_stack(&self) -> bool {
+        self.network == Network::DualStackVxlan
     }
 
     /// Runs a script that must succeed, and returns its output.
@@ -112,8 +146,12 @@ impl Cluster {
             "clusterType": "k8s,kdd", "clusterGUID": "5f1d3c0a"});
         self.create(&calico("ClusterInformation", "default", information))
             .await;
-        self.create(&pool("main", MAIN)).await;
-        if self.is_dual_stack {
+        let mut main = pool("main", MAIN);
+        if self.network == Network::Bgp {
+            main["spec"]["vxlanMode"] = "Never".into();
+        }
+        self.create(&main).await;
+        if self.is_dual_stack() {
             self.create(&pool("main-v6", "fd70::/120")).await;
         }
     }
@@ -129,7 +167,7 @@ impl Cluster {
         ip(&format!("-n {node} link set eth0 up"));
         ip(&format!("-n {node} address add {address}/24 dev eth0"));
         ip(&format!("-n {node} route add default via {BRIDGE}"));
-        if self.is_dual_stack {
+        if self.is_dual_stack() {
             let address = format!("fd31::{number}/64");
             ip(&format!("-n {node} address add {address} dev eth0 nodad"));
             annotations["projectcalico.org/IPv6Address"] = address.into();
@@ -139,11 +177,36 @@ impl Cluster {
             "status": {"addresses": [{"type": "InternalIP", "address": address}],
                 "conditions": [{"type": "Ready", "status": "True"}]}}))
             .await;
-        self.start_agent(node, "tunnel-allocator");
-        let read = format!("kubectl get node {node} -o json");
-        let has_tunnel = async || self.shell(&read).await.contains("VXLANTunnelAddr");
-        until(&format!("{node} has a tunnel address"), has_tunnel).await;
-        self.start_agent(node, FELIX);
+        self.start_agent(node, "tunnel-allocator", &[]);
+        if self.network == Network::Bgp {
+            self.start_bgp(node).await;
+        } else {
+            let read = format!("kubectl get node {node} -o json");
+            let has_tunnel = async || self.shell(&read).await.contains("VXLANTunnelAddr");
+            until(&format!("{node} has a tunnel address"), has_tunnel).await;
+        }
+        self.start_agent(node, FELIX, &[]);
+    }
+
+    /// Starts confd with its own copy of the templates for IPv4, and BIRD with what confd writes.
+    async fn start_bgp(&mut self, node: &str) {
+        let folder = self.folders.logs.join(format!("{node}-confd"));
+        let folder = folder.display().to_string();
+        self.shell(&format!(
+            r#"cp -rL '{calico}/confd-templates' '{folder}'
+               cd '{folder}'
+               mkdir -p config
+               rm conf.d/bird6*
+               sed -i -e 's|/etc/calico/confd|{folder}|' -e 's|"bird -p|"{calico}/bird -p|' \
+                 -e 's|sv hup bird|kill -HUP $(tail -n1 {starts})|' conf.d/*"#,
+            calico = self.folders.calico.display(),
+            starts = self.starts_file(node, "bird").display(),
+        ))
+        .await;
+        self.start_agent(node, "confd", &[&folder]);
+        let config = format!("{folder}/config/bird.cfg");
+        let options = ["-R", "-d", "-s", "/run/bird.ctl", "-c", &config];
+        self.start_agent(node, "bird", &options);
     }
 
     /// Returns the file that has the process id of each start of a program.
@@ -151,20 +214,21 @@ impl Cluster {
         self.folders.logs.join(format!("{node}-{program}.starts"))
     }
 
-    fn start_agent(&mut self, node: &str, program: &str) {
+    fn start_agent(&mut self, node: &str, program: &str, options: &[&str]) {
         let starts = self.starts_file(node, program);
-        let arguments = [
+        let mut arguments = vec![
             "netns".into(),
             "exec".into(),
             node.into(),
             repo("tests/rigs/traffic/agent").display().to_string(),
             node.into(),
-            self.folders.calico.join(program).display().to_string(),
             starts.display().to_string(),
+            self.folders.calico.join(program).display().to_string(),
         ];
+        arguments.extend(options.iter().map(ToString::to_string));
         let environment = [
             ("KUBECONFIG".into(), self.kubeconfig.clone()),
-            ("DUAL_STACK".into(), self.is_dual_stack.to_string()),
+            ("DUAL_STACK".into(), self.is_dual_stack().to_string()),
         ];
         let log = starts.with_extension("log");
         self.agents.push(Process::start_with(
@@ -180,7 +244,7 @@ impl Cluster {
             "datastore_type": "kubernetes", "calico_api_group": ApiGroup::V1.api_version(),
             "nodename": node, "nodename_file_optional": true, "mtu": 1400, "log_level": "error",
             "policy": {"type": "k8s"}, "kubernetes": {"kubeconfig": self.kubeconfig},
-            "ipam": {"type": "calico-ipam", "assign_ipv6": self.is_dual_stack.to_string()}});
+            "ipam": {"type": "calico-ipam", "assign_ipv6": self.is_dual_stack().to_string()}});
         self.shell(&format!(
             "export CNI_COMMAND={command} CNI_PATH='{}' CNI_NETNS=/run/netns/{pod} CNI_IFNAME=eth0
              export CNI_CONTAINERID=$(echo {pod} | sha256sum | cut -c-64)
@@ -209,7 +273,7 @@ impl Cluster {
             .map(|entry| serde_json::from_value::<IpNet>(entry["address"].clone()))
             .map(|net| net.expect("an address").addr())
             .collect();
-        assert_eq!(ips.len(), 1 + usize::from(self.is_dual_stack), "{result}");
+        assert_eq!(ips.len(), 1 + usize::from(self.is_dual_stack()), "{result}");
         let entries: Vec<Value> = ips.iter().map(|ip| json!({"ip": ip})).collect();
         let running = json!({"metadata": {"annotations": {"cni.projectcalico.org/ipAddrs": null}},
             "status": {"phase": "Running", "podIP": ips[0], "podIPs": entries}});
@@ -228,10 +292,14 @@ impl Cluster {
         ip(&format!("netns delete {name}"));
     }
 
+    pub async fn remove_pod(&mut self, name: &str) {
+        self.call_plugin("DEL", name, self.pods[name].node).await;
+        self.lose_pod(name).await;
+    }
+
     pub async fn replace_pod(&mut self, name: &str) {
         let node = self.pods[name].node;
-        self.call_plugin("DEL", name, node).await;
-        self.lose_pod(name).await;
+        self.remove_pod(name).await;
         self.add_pod(&format!("next-{name}"), node, None).await;
     }
 }

@@ -1,4 +1,4 @@
-//! Printed advice beside Calico's Felix; `tests/long/traffic` prepares and starts this program.
+//! Printed advice beside Calico's Felix and BIRD; `tests/long/traffic` prepares and starts this program.
 
 mod cluster;
 mod pings;
@@ -6,7 +6,7 @@ mod scenarios;
 
 use std::process::ExitCode;
 
-use self::cluster::{Cluster, Folders};
+use self::cluster::{Cluster, Folders, Network};
 use self::scenarios::SCENARIOS;
 
 #[tokio::main(worker_threads = 2)]
@@ -23,10 +23,10 @@ async fn main() -> ExitCode {
                 programs: programs.into(),
                 logs: logs.into(),
             };
-            let mut cluster = Cluster::start(folders, name.ends_with("dual-stack")).await;
+            let mut cluster = Cluster::start(folders, Network::for_scenario(name)).await;
             cluster.until_traffic_flows().await;
             scenario(&mut cluster).await;
-            cluster.restart_felix().await;
+            cluster.restart_routing().await;
             ExitCode::SUCCESS
         }
         _ => {

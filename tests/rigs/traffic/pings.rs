@@ -7,7 +7,7 @@ use std::time::Duration;
 use ipam_rigs::{ticks, until, within};
 use ipam_tests::say;
 
-use crate::cluster::{BRIDGE, Cluster, FELIX, NODES};
+use crate::cluster::{BRIDGE, Cluster, NODES};
 
 /// Time in which Felix reacts to a change, or exits after a start.
 const REACTION: Duration = Duration::from_secs(8);
@@ -64,24 +64,31 @@ impl Cluster {
         tokio::join!(acting, pinging);
     }
 
-    /// Returns the process id with which Felix was last started.
-    fn felix(&self, node: &str) -> String {
-        let starts = std::fs::read_to_string(self.starts_file(node, FELIX)).expect("readable");
-        starts.lines().last().expect("a start").into()
+    /// Returns the process id with which each routing program of a node was last started.
+    fn processes(&self, node: &str) -> Vec<String> {
+        let last_start = |program: &&str| {
+            let file = self.starts_file(node, program);
+            let starts = std::fs::read_to_string(file).expect("readable");
+            starts.lines().last().expect("a start").to_owned()
+        };
+        let programs = self.network.routing_programs();
+        programs.iter().map(last_start).collect()
     }
 
-    /// Restarts Felix, which must then keep running, and connect the old pods and new ones.
-    pub async fn restart_felix(&mut self) {
+    /// Restarts Felix, and with BGP also confd and BIRD. They must then keep running, and connect
+    /// the old pods and new ones.
+    pub async fn restart_routing(&mut self) {
         for node in NODES {
-            let old = self.felix(node);
-            self.shell(&format!("kill {old}")).await;
-            let has_restarted = async || self.felix(node) != old;
-            until(&format!("Felix has restarted on {node}"), has_restarted).await;
+            let old = self.processes(node);
+            self.shell(&format!("kill {}", old.join(" "))).await;
+            let have_restarted = async || self.processes(node).iter().all(|id| !old.contains(id));
+            until(&format!("{node} has restarted"), have_restarted).await;
             self.add_pod(&format!("last-{node}"), node, None).await;
         }
         self.until_traffic_flows().await;
-        let running = NODES.map(|node| self.felix(node));
+        let running = NODES.map(|node| self.processes(node));
         self.without_loss(async {}).await;
-        assert_eq!(NODES.map(|node| self.felix(node)), running, "Felix exits");
+        let still_running = NODES.map(|node| self.processes(node));
+        assert_eq!(still_running, running, "a program exits");
     }
 }

@@ -1,4 +1,5 @@
-//! What happens to the cluster, and what its user does. Felix restarts after each scenario.
+//! What happens to the cluster, and what its user does. Felix restarts after each scenario, and so
+//! do confd and BIRD in those whose names begin with `bgp-`.
 
 use std::collections::BTreeSet;
 
@@ -6,12 +7,13 @@ use futures::future::LocalBoxFuture;
 use ipam_rigs::until;
 use ipam_tests::control_plane::Process;
 use ipam_tests::terminal::{Ended, command_lines};
+use serde_json::json;
 
 use crate::cluster::{Cluster, MAIN, pool};
 
 type Scenario = fn(&mut Cluster) -> LocalBoxFuture<'_, ()>;
 
-pub const SCENARIOS: [(&str, Scenario); 9] = [
+pub const SCENARIOS: [(&str, Scenario); 13] = [
     ("release", |c| Box::pin(release(c))),
     ("replace", |c| Box::pin(replace(c, "main", OTHER))),
     ("replace-dual-stack", |c| Box::pin(replace_both(c))),
@@ -19,8 +21,12 @@ pub const SCENARIOS: [(&str, Scenario); 9] = [
     ("restore", |c| Box::pin(restore(c))),
     ("restore-only-pool", |c| Box::pin(restore_only_pool(c))),
     ("disable", |c| Box::pin(disable(c))),
+    ("no-tunnel-pool", |c| Box::pin(no_tunnel_pool(c))),
     ("adopt", |c| Box::pin(adopt(c))),
     ("split", |c| Box::pin(split(c))),
+    ("bgp-release", |c| Box::pin(release(c))),
+    ("bgp-interrupted", |c| Box::pin(interrupted(c))),
+    ("bgp-claimed", |c| Box::pin(claimed(c))),
 ];
 
 /// The range of a second pool.
@@ -91,6 +97,27 @@ impl Cluster {
         self.without_loss(self.follow(&plan, text)).await;
     }
 
+    fn start_operator(&self) -> Process {
+        let arguments = [
+            "run",
+            "--mode=enforce",
+            "--leader-elect=false",
+            "--leak-grace-period=5s",
+            "--kubeconfig",
+            &self.kubeconfig,
+        ];
+        Process::start(
+            &self.folders.programs.join("ipam-operator"),
+            &arguments.map(String::from),
+            &self.folders.logs.join("operator.log"),
+        )
+    }
+
+    async fn has(&self, kind: &str, name: &str) -> bool {
+        let read = format!("kubectl get {kind} {name} --ignore-not-found -o name");
+        !self.shell(&read).await.is_empty()
+    }
+
     /// Adds a pod on n1, and one on n2 that borrows an address from the block of the first.
     async fn add_borrower(&mut self) {
         self.add_pod("lender", "n1", Some("10.70.0.21")).await;
@@ -106,19 +133,7 @@ async fn release(cluster: &mut Cluster) {
     for pod in ["lender", "neighbour", "alone"] {
         cluster.lose_pod(pod).await;
     }
-    let arguments = [
-        "run",
-        "--mode=enforce",
-        "--leader-elect=false",
-        "--leak-grace-period=5s",
-        "--kubeconfig",
-        &cluster.kubeconfig,
-    ];
-    let _operator = Process::start(
-        &cluster.folders.programs.join("ipam-operator"),
-        &arguments.map(String::from),
-        &cluster.folders.logs.join("operator.log"),
-    );
+    let _operator = cluster.start_operator();
     let is_clean = async || {
         let blocks = cluster.shell("kubectl get ipamblocks -o name").await;
         cluster.owners().await.iter().eq(cluster.pods.keys()) && !blocks.contains("10-70-0-144-29")
@@ -194,6 +209,19 @@ async fn disable(cluster: &mut Cluster) {
     cluster.assert_healthy().await;
 }
 
+/// The only VXLAN pool allows no tunnels. The user adds the pool of the runbook.
+async fn no_tunnel_pool(cluster: &mut Cluster) {
+    let restrict =
+        r#"kubectl patch ippool main --type merge -p '{"spec":{"allowedUses":["Workload"]}}'"#;
+    let doctor = cluster.outage(restrict).await;
+    assert!(doctor.says("#a-pool-for-vxlan-tunnels"));
+    let mut tunnels = pool("tunnels", OTHER);
+    tunnels["spec"]["allowedUses"] = json!(["Tunnel"]);
+    cluster.create(&tunnels).await;
+    cluster.until_traffic_flows().await;
+    cluster.assert_healthy().await;
+}
+
 /// All blocks are lost twice. The second time, the user takes the runbook's lock.
 async fn adopt(cluster: &mut Cluster) {
     const LOSS: &str = "kubectl delete ipamblocks,ipamhandles,blockaffinities --all";
@@ -220,5 +248,67 @@ async fn split(cluster: &mut Cluster) {
     cluster.without_loss(steps).await;
     let pools = "kubectl get ippools -o jsonpath='{.items[*].metadata.name}'";
     assert_eq!(cluster.shell(pools).await, "split-main-0 split-main-1");
+    cluster.assert_healthy().await;
+}
+
+/// The API server refuses the last write of the release of n1's spare block, and the operator
+/// restarts. Then n2 claims the range.
+async fn interrupted(cluster: &mut Cluster) {
+    const BLOCK: &str = "10-70-0-96-29";
+    let affinity = format!("n1-{BLOCK}");
+    cluster.add_pod("spare", "n1", Some("10.70.0.97")).await;
+    cluster.remove_pod("spare").await;
+    refuse_deletion_of_affinities(cluster, &affinity).await;
+    let operator = cluster.start_operator();
+    let is_deleted = async || !cluster.has("ipamblock", BLOCK).await;
+    until("the spare block is deleted", is_deleted).await;
+    drop(operator);
+    assert!(cluster.has("blockaffinity", &affinity).await);
+    cluster
+        .shell("kubectl delete validatingadmissionpolicybinding fault")
+        .await;
+
+    let _operator = cluster.start_operator();
+    cluster.add_pod("heir", "n2", Some("10.70.0.97")).await;
+    cluster.until_traffic_flows().await;
+    assert!(!cluster.has("blockaffinity", &affinity).await);
+    cluster.assert_healthy().await;
+}
+
+/// Makes the API server refuse to delete affinities, and waits until it does so for this one.
+async fn refuse_deletion_of_affinities(cluster: &Cluster, affinity: &str) {
+    let object = |kind: &str, spec| {
+        json!({"apiVersion": "admissionregistration.k8s.io/v1", "kind": kind,
+            "metadata": {"name": "fault"}, "spec": spec})
+    };
+    let rule = json!({"apiGroups": ["crd.projectcalico.org"], "apiVersions": ["v1"],
+        "operations": ["DELETE"], "resources": ["blockaffinities"]});
+    let policy = json!({"matchConstraints": {"resourceRules": [rule]},
+        "validations": [{"expression": "false"}]});
+    let binding = json!({"policyName": "fault", "validationActions": ["Deny"]});
+    cluster
+        .create(&object("ValidatingAdmissionPolicy", policy))
+        .await;
+    cluster
+        .create(&object("ValidatingAdmissionPolicyBinding", binding))
+        .await;
+    let attempt = format!("kubectl delete blockaffinity {affinity} --dry-run=server");
+    let is_refused = async || cluster.terminal.shell(&attempt).await.says("denied");
+    until("the deletion of affinities is refused", is_refused).await;
+}
+
+/// A block of n2 is lost, and n1 claims its range before anybody runs `adopt`.
+async fn claimed(cluster: &mut Cluster) {
+    cluster.add_pod("old", "n2", Some("10.70.0.194")).await;
+    cluster.until_traffic_flows().await;
+    cluster
+        .shell("kubectl delete ipamblock 10-70-0-192-29")
+        .await;
+    cluster.add_pod("new", "n1", Some("10.70.0.197")).await;
+    let doctor = cluster.outage("ipamctl adopt").await;
+    let lost = cluster.lost().await;
+    assert!(lost.contains("first-n2 to 10.70.0.197"), "{lost}");
+    cluster.follow(&doctor, "kubectl delete").await;
+    cluster.until_traffic_flows().await;
     cluster.assert_healthy().await;
 }
