@@ -10,7 +10,7 @@
 // The `api.rs` of a release repeats nearly all checks of its predecessor. So only the newest is
 // compiled, with those earlier checks that it lacks.
 #[rustfmt::skip]
-#[path = "releases/aa6a425/api.rs"]
+#[path = "releases/fa659d7/api.rs"]
 mod api;
 #[rustfmt::skip]
 mod earlier_api;
@@ -38,3 +38,4 @@ release!(release_7c01091, "releases/7c01091");
 release!(release_72cbb22, "releases/72cbb22");
 release!(release_08f7333, "releases/08f7333");
 release!(release_aa6a425, "releases/aa6a425");
+release!(release_fa659d7, "releases/fa659d7");
