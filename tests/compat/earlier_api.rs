@@ -1,4 +1,4 @@
-//! Checks that only earlier releases have. A test writes this with BLESS=1.
+//! Checks that only earlier releases have. Only tests/compat/supersede changes this file.
 
 macro_rules! released { () => {
 

@@ -8,7 +8,7 @@
 )]
 
 // The `api.rs` of a release repeats nearly all checks of its predecessor. So only the newest is
-// compiled, with those earlier checks that it lacks.
+// kept, and `earlier_api.rs` has the earlier checks that it lacks.
 #[rustfmt::skip]
 #[path = "releases/fa659d7/api.rs"]
 mod api;

@@ -10,6 +10,7 @@ mod probe;
 mod record;
 #[path = "../../../tests/compat/rust.rs"]
 mod rust;
+mod supersede;
 mod tenancies;
 
 use std::collections::btree_map::Entry;
@@ -17,7 +18,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
-use ipam_tests::golden::golden;
 use serde::Deserialize;
 
 use self::facts::Facts;
@@ -233,37 +233,26 @@ fn every_exception_is_used_and_on_the_upgrade_page() {
     }
 }
 
-/// Generates `earlier_api.rs`: the compiled `api.rs`, with the checks that it lacks in place of its own.
+/// The checksums freeze both files, and `tests/compat/supersede` moves lines between them.
 #[test]
-fn every_recorded_check_of_the_rust_interface_is_compiled_once() {
-    let modules = read(repo("tests/compat/rust.rs"));
-    let mut texts = modules.split('"');
-    let newest = texts
-        .find(|text| text.ends_with("/api.rs"))
-        .expect("a path");
-    let newest = read(repo("tests/compat").join(newest));
-    let is_comment = |line: &str| line.trim_start().starts_with("//");
-    let is_check = |line: &str| line.starts_with("    /* ");
-
-    let files = releases()
+fn every_recorded_check_of_the_rust_interface_is_compiled() {
+    let with_api: Vec<String> = releases()
         .into_iter()
-        .map(|release| folder(&release).join("api.rs"));
-    let all: String = files.filter(|file| file.exists()).map(read).collect();
-    let mut lacking = BTreeSet::from_iter(all.lines().filter(|line| !is_comment(line)));
-    let mut lines =
-        vec!["//! Checks that only earlier releases have. A test writes this with BLESS=1."];
-    for line in newest.lines() {
-        lacking.remove(line);
-        if !is_comment(line) && !is_check(line) {
-            lines.push(line);
-        }
-    }
-    let end = lines
-        .iter()
-        .position(|line| *line == "}}")
-        .expect("a macro");
-    lines.splice(end..end, lacking);
-    golden([("tests/compat/earlier_api.rs", lines.join("\n") + "\n")]);
+        .filter(|release| folder(release).join("api.rs").exists())
+        .collect();
+    let [newest] = &with_api[..] else {
+        panic!(
+            "only the newest release keeps its api.rs, see tests/compat/README.md: {with_api:?}"
+        );
+    };
+    let modules = read(repo("tests/compat/rust.rs"));
+    let both = format!(
+        "#[rustfmt::skip]\n#[path = \"releases/{newest}/api.rs\"]\nmod api;\n\
+         #[rustfmt::skip]\nmod earlier_api;\n"
+    );
+    assert!(modules.contains(&both), "rust.rs lacks {both}");
+    let last = format!("\"releases/{newest}\");\n");
+    assert!(modules.ends_with(&last), "{newest} is not the last release");
 }
 
 #[test]

@@ -50,7 +50,10 @@ fn recorded_releases_are_unchanged() {
         let name = path.strip_prefix(repo("tests/compat")).expect("below");
         format!("{digest}  {}", name.display())
     };
-    let found: BTreeSet<String> = recorded().into_iter().map(line).collect();
+    let mut frozen = recorded();
+    // No other file has these checks of earlier releases.
+    frozen.push(repo("tests/compat/earlier_api.rs"));
+    let found: BTreeSet<String> = frozen.into_iter().map(line).collect();
     let sums = read_to_string(repo("tests/compat/releases.sha256")).expect("readable");
     let sums: BTreeSet<String> = sums.lines().map(Into::into).collect();
     let changed: Vec<_> = found.symmetric_difference(&sums).collect();
