@@ -263,6 +263,31 @@ fn break_lines(text: &str, room: usize) -> Vec<String> {
     lines
 }
 
+/// Breaks the text of a cell into lines of at most `room` columns. A longer word, such as the name
+/// of a pod, continues on the next line, because its end may be all that identifies the object.
+fn break_cell(text: &str, room: usize) -> Vec<String> {
+    let mut lines = Vec::new();
+    for line in break_lines(text, room) {
+        if measure_text_width(&line) <= room {
+            lines.push(line);
+            continue;
+        }
+        let mut part = String::new();
+        let mut used = 0;
+        for character in line.chars() {
+            let width = measure_text_width(character.encode_utf8(&mut [0; 4]));
+            if used > 0 && used + width > room {
+                lines.push(std::mem::take(&mut part));
+                used = 0;
+            }
+            part.push(character);
+            used += width;
+        }
+        lines.push(part);
+    }
+    lines
+}
+
 /// A column of a [`TextTable`].
 #[derive(Clone, Copy, Debug)]
 pub struct TextColumn {
@@ -406,7 +431,7 @@ impl<const N: usize> TextTable<N> {
         (0..N).find(too_long)?;
         let mut lines = vec![cells.clone()];
         for i in (0..N).filter(too_long) {
-            for (n, part) in break_lines(&cells[i], widths[i]?).into_iter().enumerate() {
+            for (n, part) in break_cell(&cells[i], widths[i]?).into_iter().enumerate() {
                 if n == lines.len() {
                     lines.push(std::array::from_fn(|_| String::new()));
                 }

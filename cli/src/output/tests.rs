@@ -76,6 +76,23 @@ fn long_texts_are_folded_before_their_column_is_left_out() {
 }
 
 #[test]
+fn a_long_word_in_a_folded_column_continues_on_the_next_line() {
+    let mut table = TextTable::new([folded("OWNER", 0), number("COUNT", 0)]);
+    let owner = "pod monitoring/prometheus-operator-7d9c6bb8f4-5xkqz";
+    table.row([owner.into(), "7".into()]);
+    assert_eq!(
+        table.render(&screen(Some(27))),
+        "OWNER                 COUNT\n\
+         pod                       7\n\
+         monitoring/prometheu\n\
+         s-operator-7d9c6bb8f\n\
+         4-5xkqz\n"
+    );
+    assert_eq!(break_cell("日本語", 5), ["日本", "語"]);
+    assert_eq!(break_cell("日本", 1), ["日", "本"]);
+}
+
+#[test]
 fn wide_shows_everything_and_headers_are_optional() {
     let wide = Screen {
         wide: true,

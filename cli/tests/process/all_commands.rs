@@ -4,6 +4,7 @@ mod assigner;
 mod block_limit;
 mod calico_versions;
 mod compat;
+mod confirmations;
 mod conventions;
 mod dumps;
 mod live;

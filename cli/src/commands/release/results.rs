@@ -114,10 +114,11 @@ impl ReleaseResult {
 }
 
 pub(super) fn table(rows: &[ReleaseResult], screen: &Screen) -> String {
+    // A person approves this list, so long names are folded, and never shortened or left out.
     let mut table = TextTable::new([
-        column("OBJECT", 0),
+        folded("OBJECT", 0),
         column("RESULT", 0),
-        column("OWNER", 2),
+        folded("OWNER", 0),
         folded("REASON", 1),
     ]);
     for row in rows {
@@ -144,4 +145,40 @@ pub(super) fn text(rows: &[ReleaseResult], screen: &Screen) -> String {
         return last;
     }
     format!("{}\n{last}", table(rows, screen))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn objects_owners_and_reasons_are_complete_at_80_columns() {
+        let owner = "monitoring/kube-prometheus-stack-operator-7d9c6bb8f4-5xkqz";
+        let reason = "its pod does not exist";
+        let handle = format!("ipamhandle/k8s-pod-network.{}", "0123abcd".repeat(8));
+        let mut screen = Screen::of(&crate::output::OutputArgs::default());
+        screen.width = Some(80);
+        for object in [
+            "ip/10.9.0.21",
+            "ip/fd00:1234:5678:9abc:def0:1234:5678:9abc",
+            handle.as_str(),
+        ] {
+            let row = ReleaseResult {
+                owner: Some(owner.into()),
+                ..ReleaseResult::of_object(object.into(), ReleaseStatus::WouldRelease, reason)
+            };
+            let text = table(&[row], &screen);
+            assert!(text.lines().all(|line| line.len() <= 80), "{text}");
+            let start = |header: &str| text.find(header).expect("a header");
+            let cell = |from: usize, to: usize| -> String {
+                let rows = text.lines().skip(1);
+                rows.flat_map(|line| line.chars().take(to).skip(from))
+                    .filter(|character| *character != ' ')
+                    .collect()
+            };
+            assert_eq!(cell(0, start("RESULT")), object, "{text}");
+            assert_eq!(cell(start("OWNER"), start("REASON")), owner, "{text}");
+            assert_eq!(cell(start("REASON"), 80), reason.replace(' ', ""), "{text}");
+        }
+    }
 }
