@@ -3,9 +3,9 @@
 
 use serde_json::{Value, json};
 
-use super::incidents::{blocks_below, output};
+use super::incidents::{blocks_below, output, section};
 use super::values_file::{
-    add_to_config, apply, apply_command, documented_lines, edit, pause, permit,
+    add_to_config, apply, apply_command, documented_lines, edit, pause, permit, write,
 };
 use super::{Shell, repo};
 use crate::chart::until;
@@ -14,6 +14,7 @@ use crate::{Running, get, operator};
 const INSTALLATION: &str = "docs/install.md";
 const MIGRATION: &str = "docs/migration.md";
 const UPGRADING: &str = "docs/upgrading.md";
+const INTERRUPTED: &str = "If Helm was interrupted";
 /// Differs from every default, so that the test notices a step that resets the grace period.
 const GRACE: &str = "2h";
 
@@ -169,6 +170,66 @@ async fn pause_and_permit_after_a_timeout(shell: &Shell, expected: &mut Effectiv
     assert_eq!(effective(shell).await, *expected, "permit withdrawn");
 }
 
+/// Kills Helm while it waits for the pods with the image `tag`, and checks that the file can no
+/// longer be applied.
+fn interrupt_helm(shell: &Shell, tag: &str, status: &str) {
+    let apply = apply_command();
+    let script = format!(
+        "{apply} --wait=watcher --timeout 100s > /dev/null &
+        until [[ $(kubectl -n ipam-operator get deploy -o yaml) == *ipam-operator:{tag}* ]]; do :; done
+        kill -KILL $!
+        wait $! || true
+        helm status ipam-operator -n ipam-operator"
+    );
+    let found = output(shell, &script);
+    assert!(found.contains(&format!("STATUS: {status}")), "{found}");
+    let refused = shell.run(&apply);
+    let error = String::from_utf8_lossy(&refused.stderr);
+    let documented = "another operation (install/upgrade/rollback) is in progress";
+    assert!(error.contains(documented), "{error}");
+    assert!(section(UPGRADING, INTERRUPTED).contains(documented));
+}
+
+fn replicas(shell: &Shell) -> String {
+    let get = "kubectl -n ipam-operator get deploy ipam-operator -o jsonpath='{.spec.replicas}'";
+    output(shell, get)
+}
+
+async fn pause_after_an_interrupted_upgrade(shell: &Shell, expected: &mut Effective) {
+    edit(shell, "tag: missing", "tag: interrupted");
+    edit(shell, "[shop]", "[shop, batch]");
+    interrupt_helm(shell, "interrupted", "pending-upgrade");
+
+    // A reader without a file gets the values of the interrupted upgrade.
+    let values = shell.folder.path().join("values.yaml");
+    let original = std::fs::read_to_string(&values).expect("found");
+    std::fs::remove_file(&values).expect("removed");
+    follow(shell, UPGRADING, "Create a values file");
+    add_to_config(shell, &pause());
+    follow(shell, UPGRADING, INTERRUPTED);
+    expected.image = "images.invalid/ipam-operator:interrupted".into();
+    expected.excluded_namespaces = json!(["shop", "batch"]);
+    expected.is_paused = true;
+    assert_eq!(effective(shell).await, *expected, "interrupted upgrade");
+
+    write(shell, &original);
+    apply(shell);
+    expected.is_paused = false;
+    assert_eq!(effective(shell).await, *expected, "resumed again");
+}
+
+/// The chart recognises a stop only in an upgrade, so the values file must keep the operator stopped.
+async fn stop_after_an_interrupted_installation(shell: &Shell, expected: &Effective) {
+    interrupt_helm(shell, "interrupted", "pending-install");
+    let scale = "kubectl -n ipam-operator scale deploy/ipam-operator --replicas=0";
+    output(shell, scale);
+    edit(shell, "config:\n", "replicaCount: 0\nconfig:\n");
+    follow(shell, UPGRADING, INTERRUPTED);
+    assert_eq!(replicas(shell), "0");
+    assert_eq!(effective(shell).await, *expected, "interrupted install");
+    edit(shell, "replicaCount: 0\n", "");
+}
+
 fn assert_removed(shell: &Shell) {
     let list = "kubectl get deploy,configmap,serviceaccount,clusterrole,clusterrolebinding -A \
                 -l app.kubernetes.io/name=ipam-operator -o name";
@@ -205,6 +266,7 @@ pub(super) async fn from_installation_to_removal(shell: &Shell) {
 
     upgrade_pause_and_roll_back(shell, &mut expected).await;
     pause_and_permit_after_a_timeout(shell, &mut expected).await;
+    pause_after_an_interrupted_upgrade(shell, &mut expected).await;
 
     std::fs::remove_file(values).expect("removed");
     follow(shell, UPGRADING, "Create a values file");
@@ -219,6 +281,10 @@ pub(super) async fn from_installation_to_removal(shell: &Shell) {
     let [uninstall, delete] = &blocks_below(INSTALLATION, "Remove the operator")[..] else {
         panic!("one block is for Helm, and one for kubectl");
     };
+    output(shell, uninstall);
+    assert_removed(shell);
+
+    stop_after_an_interrupted_installation(shell, &expected).await;
     output(shell, uninstall);
     assert_removed(shell);
 
