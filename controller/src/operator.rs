@@ -18,7 +18,7 @@ use crate::clocks::{Now, agrees, pause};
 use crate::config::{IndexRepairMode, OperatorConfig};
 use crate::execute::event::ActionEvent;
 use crate::execute::guard::{ExecutionGuard, NoopGuard};
-use crate::execute::handles::finish_handles;
+use crate::execute::handles::{abandon, finish_handles};
 use crate::execute::index_repair::IndexRepair;
 use crate::execute::recheck::Recheck;
 use crate::execute::report::PassReport;
@@ -336,6 +336,9 @@ impl Operator {
             let unfinished = Arc::make_mut(&mut self.ledger.unfinished);
             unfinished.make_due(now);
             finish_handles(unfinished, ipam, &context.guard(), now).await;
+        }
+        for handle in self.ledger.unfinished.ids() {
+            abandon(handle, "the replica is shutting down");
         }
     }
 

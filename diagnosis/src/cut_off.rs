@@ -20,6 +20,7 @@ use ipnet::IpNet;
 use crate::facts::cidrs_of;
 use crate::{Facts, Step, runbooks};
 
+pub use self::tunnels::needed_vxlan_tunnels;
 pub(crate) use self::tunnels::{LostTunnels, VxlanPools, vxlan_tunnel};
 
 pub(crate) const UNREACHABLE: &str = "may be unreachable from other nodes";

@@ -120,7 +120,7 @@ impl Drain {
         let incomplete = pool_modes::left_without(&input.facts, &pool.row);
         let lost_tunnels = LostTunnels::find(&input.facts, pool.family())
             .into_iter()
-            .find(|lost| lost.pool() == Some(&pool.name));
+            .find(|lost| lost.may_need(&input.facts, &pool.name));
         let mut reasons = reasons(&pool, &residents);
         if !incomplete.is_empty() {
             reasons.push(format!(

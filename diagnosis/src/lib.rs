@@ -65,7 +65,7 @@ pub use ipam_inspect::installed::{Breaker, Condition, Health, IdleLeader, Operat
 
 use self::balancers::Balancers;
 use self::cut_off::LostTunnels;
-pub use self::cut_off::used_without_pool;
+pub use self::cut_off::{needed_vxlan_tunnels, used_without_pool};
 pub use self::facts::{Facts, Requests};
 use self::figures::Figures;
 pub use self::findings::{FindingGroup, Remedies};

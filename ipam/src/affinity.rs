@@ -26,8 +26,8 @@ pub struct ReleaseConditions {
     /// Expected sequence number of the block; `None` accepts any.
     pub seq: Option<i64>,
     /// Expected revision of the affinity; `None` accepts any. If set, the release also fails if the
-    /// owner has the block, so only an affinity without a block is released. A concurrent claim
-    /// cannot be missed: it either rewrites the affinity or has created the block.
+    /// owner has the block, even a half-deleted one, so only an affinity without a block is released.
+    /// A concurrent claim cannot be missed: it either rewrites the affinity or has created the block.
     pub row: Option<Revision>,
 }
 
@@ -107,6 +107,13 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             .await
     }
 
+    /// Returns whether the block of an affinity is half deleted, and belongs to its owner. Calico's
+    /// plugin finds such a block, and removes it, only through that affinity.
+    async fn has_half_deleted_block(&self, row: &Row<AffinityKind>) -> Result<bool, Error> {
+        let block = Table::<BlockKind>::half_deleted_row(&self.store, &row.cidr()).await?;
+        Ok(block.is_some_and(|block| block.value.belongs_to(row.owner())))
+    }
+
     /// Releases the affinity of a block that was read together with its affinity.
     async fn release_read_affinity(
         &self,
@@ -122,6 +129,12 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             return Err(Error::Conflict);
         }
         let Some(block) = block else {
+            if conditions.row.is_some()
+                && let Some(row) = &row
+                && self.has_half_deleted_block(row).await?
+            {
+                return Err(Error::Conflict);
+            }
             return self.delete_affinity(row, AffinityRelease::Row).await;
         };
         let mut collected = block.value.clone();

@@ -563,8 +563,8 @@
       - [HealthyWithUnreachablePod]
   changes:
     - file: diagnosis/src/cut_off/tunnels.rs
-      old: 'if «vxlan.of_node(&host).is_some_and(|pools| pools.is_empty())» {'
-      new: '!closed.is_empty() && vxlan.of_node(&host).is_some_and(|pools| pools.is_empty())'
+      old: 'if «host.windows» || vxlan.of_node(&host)'
+      new: 'host.windows || closed.is_empty()'
 
 # No step is checked in its trial. doctor then enables a pool that only exempts the nodes from NAT,
 # takes the last room by a reservation or by disabling a pool, and brings a deleted pool back before

@@ -126,6 +126,9 @@ pub struct ActionEvent {
     /// Whether the action is only shown, in audit mode.
     #[serde(skip)]
     pub preview: bool,
+    /// Whether only an affinity is deleted, and no block of its node.
+    #[serde(skip)]
+    pub is_only_affinity: bool,
     /// Further details for the log.
     #[serde(skip)]
     pub trail: Option<ReleaseDetails>,
@@ -163,6 +166,7 @@ impl ActionEvent {
             rule: None,
             why,
             preview: false,
+            is_only_affinity: false,
             trail: None,
         };
         match action {
@@ -201,6 +205,7 @@ impl ActionEvent {
                 ActionEvent {
                     block: Some(block.to_string()),
                     node: Some(node.clone()),
+                    is_only_affinity: matches!(observed, Observed::RowOnly { .. }),
                     ..event(ActionKind::ReleaseBlock, why)
                 }
             }

@@ -3,16 +3,26 @@
 use futures::future::join_all;
 use ipam::error::chain;
 use ipam::release::HandleProgress;
-use ipam::{Clock, Datastore, Ipam};
+use ipam::{Clock, Datastore, HandleId, Ipam};
 use ipam_accounting::Time;
 
 use crate::execute::CLEANUP_SECONDS;
 use crate::execute::cancellation::Cancellation;
-use crate::execute::guard::ExecutionGuard;
+use crate::execute::guard::{ExecutionGuard, Refusal};
 use crate::state::unfinished::UnfinishedHandles;
 
 /// Number of handles that are corrected at once.
 const BATCH: usize = 8;
+
+/// Halts only when leadership is lost. The `halt` of a pass's guard takes updates from the watches,
+/// and would overlook those about addresses whose release the executor has yet to announce.
+struct WhileLeading<'a, G>(&'a G);
+
+impl<G: ExecutionGuard> ExecutionGuard for WhileLeading<'_, G> {
+    fn halt(&self) -> Option<Refusal> {
+        (!self.0.leads()).then_some(Refusal::NotLeader)
+    }
+}
 
 /// Corrects the handles that are due at `now`, for a few seconds and while this replica leads.
 pub(crate) async fn finish_handles<S: Datastore, C: Clock>(
@@ -34,7 +44,7 @@ pub(crate) async fn finish_handles<S: Datastore, C: Clock>(
             .iter_mut()
             .map(|correction| ipam.finish_handle(&mut correction.handle));
         let results = stop
-            .watch(guard, |_| !guard.leads(), join_all(attempts))
+            .watch(&WhileLeading(guard), |_| true, join_all(attempts))
             .await;
         for (correction, result) in batch.into_iter().zip(results) {
             let handle = correction.handle.id().clone();
@@ -50,8 +60,13 @@ pub(crate) async fn finish_handles<S: Datastore, C: Clock>(
                 Err(e) => chain(&e),
             };
             if !unfinished.retry(correction, now) {
-                tracing::warn!(%handle, error, "leaving the handle to the consistency check");
+                abandon(&handle, &error);
             }
         }
     }
+}
+
+/// Logs that a handle is not corrected.
+pub(crate) fn abandon(handle: &HandleId, error: &str) {
+    tracing::warn!(%handle, error, "leaving the handle to the consistency check");
 }

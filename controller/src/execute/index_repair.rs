@@ -51,6 +51,8 @@ pub struct IndexRepair {
     /// Findings of the last audit and the current conflicts, each with the time since which it has
     /// been observed at an unchanged revision.
     findings: BTreeMap<AnyFinding, Time>,
+    /// Half-deleted blocks that must stay. They are judged again after the next audit.
+    kept: BTreeSet<AnyFinding>,
     /// Wall-clock time at which the last audit ended; `None` before the first one.
     pub at: Option<Time>,
     /// Whether the configuration has switched audits off.
@@ -176,6 +178,7 @@ impl IndexRepair {
             .map(|f| (since(&f), f))
             .map(|(since, f)| (f, since))
             .collect();
+        self.kept.clear();
         self.at = Some(now.wall);
         self.has_failed = false;
         self.findings
@@ -221,7 +224,8 @@ impl IndexRepair {
         let old = self
             .findings
             .iter()
-            .filter(|(f, since)| is_repaired(f, repair) && now - **since >= grace);
+            .filter(|(f, since)| is_repaired(f, repair) && now - **since >= grace)
+            .filter(|(f, _)| !self.kept.contains(f));
         let old = old.filter_map(|(f, _)| f.to_basic());
         old.filter(|f| !opt_outs.keeps(f) && !is_release_held(f, &view.cache))
             .collect()
@@ -269,6 +273,9 @@ impl IndexRepair {
                 Ok(Repaired::Stale) => {
                     self.findings.remove(&key);
                     repairs.stale += 1;
+                }
+                Ok(Repaired::NoRule) if half_deleted_block(&finding).is_some() => {
+                    self.kept.insert(key);
                 }
                 // These findings wait for another grace period.
                 Ok(Repaired::NoRule) => {

@@ -86,8 +86,8 @@ reasons! {
         "The operator restored a missing allocation because `gc.adopt` is enabled";
     InconsistencyFound "the operator's pod"
         "A consistency check found new kinds of inconsistencies";
-    IndexRepaired "the operator's pod"
-        "Handles or affinities were repaired";
+    IndexRepaired "the operator's pod, or Node"
+        "Handles, affinities or half-deleted blocks were repaired";
     ReleaseBraked "the operator's pod"
         "The circuit breaker has engaged and is holding back releases on existing nodes";
     ReleaseAllowed "the operator's pod"
@@ -346,7 +346,12 @@ impl EventAggregator {
                 (ActionKind::ReleaseBlock, _, Mode::Enforce) => {
                     let Some(node) = node else { continue };
                     let block = e.block.clone().unwrap_or_default();
-                    self.count(node, EventReason::BlocksFreed, e.action, "empty", block);
+                    if e.is_only_affinity {
+                        let reason = EventReason::IndexRepaired;
+                        self.count(node, reason, e.action, "leftover affinity", block);
+                    } else {
+                        self.count(node, EventReason::BlocksFreed, e.action, "empty", block);
+                    }
                 }
                 (ActionKind::ReleaseHost, _, Mode::Enforce) => {
                     let Some(node) = node else { continue };

@@ -70,10 +70,11 @@ pub struct Cluster {
 impl Cluster {
     /// Operates on the cluster until a stop is requested. Each session starts with an empty cache
     /// and ends when the cached state is no longer valid, for example because the API group has
-    /// changed. Counters, the record of audit mode and the history of the safeguards are kept
-    /// across sessions.
+    /// changed. Counters, the record of audit mode, unfinished handles and the history of the
+    /// safeguards are kept across sessions.
     pub async fn operate(&self, context: &mut RunContext) {
         let (mut reclaimed, mut totals, mut decisions) = Default::default();
+        let mut unfinished = Arc::default();
         while !context.observer.status.stopping() {
             context.observer.status.step("connecting");
             match self.find_group(context.config.api_group).await {
@@ -95,6 +96,7 @@ impl Cluster {
                     operator.ledger.reclaimed = reclaimed;
                     operator.ledger.done = totals;
                     operator.ledger.decisions = decisions;
+                    operator.ledger.unfinished = unfinished;
                     let log = context.observer.tenancy_log.as_ref();
                     operator.tenancies =
                         log.map(|log| Tenancies::new(log, own.clone(), context.clocks));
@@ -108,6 +110,7 @@ impl Cluster {
                     reclaimed = operator.ledger.reclaimed;
                     totals = operator.ledger.done;
                     decisions = operator.ledger.decisions;
+                    unfinished = operator.ledger.unfinished;
                     let Ended::Invalidated(why) = ended else {
                         return;
                     };

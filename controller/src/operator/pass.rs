@@ -447,6 +447,10 @@ fn count_completed(action: &Action, ips: usize, view: &View, ledger: &mut Ledger
                 .entry(pool(block.net()))
                 .or_default() += ips as u64
         }
+        Action::ReleaseBlock {
+            observed: Observed::RowOnly { .. },
+            ..
+        } => {}
         Action::ReleaseBlock { block, .. } => {
             *Arc::make_mut(&mut ledger.done)
                 .blocks_freed

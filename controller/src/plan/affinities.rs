@@ -48,8 +48,8 @@ impl Planner<'_> {
     ) -> bool {
         let cache = &self.view.cache;
         if let Some(kept) = obstacle_of_affinity(cache, cidr) {
-            // A lost block waits for a person, so the next full scan is early enough.
-            if kept == Kept::Reported && cache.block_of(cidr).is_some() {
+            // In a simulation, nobody restores or claims a lost block.
+            if kept == Kept::Reported && (self.view.is_live() || cache.block_of(cidr).is_some()) {
                 let at = self.now + REPORTED_RECHECK;
                 self.ledger.timers.lower(TimerKey::Node(node), at);
             }

@@ -7,6 +7,7 @@
 use std::collections::VecDeque;
 
 use chrono::TimeDelta;
+use ipam::HandleId;
 use ipam::release::UnfinishedHandle;
 use ipam_accounting::{Inventory, Time};
 use ipam_inspect::empty_blocks::{Kept, obstacle};
@@ -39,6 +40,10 @@ impl UnfinishedHandles {
             attempts: 0,
             due: now,
         }));
+    }
+
+    pub(crate) fn ids(&self) -> impl Iterator<Item = &HandleId> {
+        self.0.iter().map(|correction| correction.handle.id())
     }
 
     /// Returns the monotonic time of the next attempt, if there is a handle.

@@ -321,3 +321,16 @@ fn half_deleted_handle_is_only_reported() {
     running.check_and_repair();
     assert!(running.store.peek::<HandleKind>(&id).is_some());
 }
+
+/// Calico's plugin finds a half-deleted block only through its affinity.
+#[test]
+fn affinity_stays_until_its_half_deleted_block_is_removed() {
+    let mut running = Running::new("block 10.0.0.4/30 a\nrow a 10.0.0.4/30 pendingDeletion");
+    running.half_delete_block(SPARE);
+    running.run_a_minute();
+    assert_eq!(running.affinities(), ["10.0.0.0/30", SPARE]);
+    running.check_and_repair();
+    running.run_a_minute();
+    assert!(running.store.peek::<BlockKind>(&cidr(SPARE)).is_none());
+    assert_eq!(running.affinities(), ["10.0.0.0/30"]);
+}

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 
 use ipam::model::{AffinityKind, AffinityState, BlockKind, ClusterInfo, ClusterKind, HandleKind};
 use ipam::store::{Extra, Revision, Row, Uid};
-use ipam::{BlockCidr, Ipam, MemStore};
+use ipam::{BlockCidr, HandleId, Ipam, MemStore, StoreError};
 use ipam_accounting::facts::{Lookup, PodFacts};
 use ipam_client::Invalidated;
 use ipam_objects::Update;
@@ -168,6 +168,38 @@ async fn address_reported_during_recheck_is_kept() {
         ips([5]),
         "the other addresses are released without a backoff"
     );
+}
+
+/// The first pass loses the reply for one block, and cannot write another. The second pass corrects
+/// the handles of the first before it releases the addresses of the second.
+#[tokio::test]
+async fn address_reported_during_the_correction_of_a_handle_is_kept() {
+    let config = without_limits();
+    let (store, feed, mut operator) = cluster(LEAKS, &config);
+    let updates = Arc::<Mutex<Vec<Update>>>::default();
+    let mut feed = FeedWithUpdates(feed, updates.clone());
+    let faulty = Faulty::new(store.clone());
+    let block = |cidr: &str| row_name::<BlockKind>(&cidr.parse().expect("a block"));
+    faulty.lose_answer(block("10.0.0.0/30"));
+    faulty.fail_once(block("10.0.0.4/30"), StoreError::Invalid("refused".into()));
+    let other = PodFacts {
+        ips: ips([5]).into_iter().collect(),
+        ..PodFacts::default()
+    };
+    let report = Update::Pod("ns".into(), "other".into(), Lookup::Seen(other));
+    faulty.after_write(row_name::<HandleKind>(&HandleId::new("h0")), move |_| {
+        updates.lock().expect("not poisoned").push(report);
+    });
+    let clocks = RealClocks::starting_at(None);
+    let ipam = Ipam::new(faulty, clocks);
+    let mut now = clocks.both();
+    for _ in 0..3 {
+        let step = operator.step(&ipam, &NoRecheck, &mut feed, now);
+        step.await.expect("success");
+        now.steady += chrono::TimeDelta::seconds(10);
+    }
+    assert_eq!(allocated(&store), ips([5]));
+    assert_eq!(handles(&store), ["h5"]);
 }
 
 #[tokio::test]

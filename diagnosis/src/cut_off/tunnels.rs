@@ -4,19 +4,20 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ipam::audit::TunnelPools;
 use ipam::capacity::by_name::NO_NODE;
-use ipam::model::PoolKind;
+use ipam::model::{Allocatable, PoolKind};
 use ipam::pools::{Enabled, Family, Use, enabled};
 use ipam::selector::Selector;
 use ipam::{Inventory, Row};
 use ipam_accounting::facts::NodeId;
 use ipam_accounting::plural::quantity;
 use ipam_inspect::tunnel_pools;
-use ipam_objects::capabilities::closes_deleting_pools;
+use ipam_objects::capabilities::{Capabilities, closes_deleting_pools};
 use ipnet::IpNet;
 
 use super::{UNREACHABLE, pod_at};
 use crate::facts::cidrs_of;
-use crate::placement::Host;
+use crate::need::usual_families;
+use crate::placement::{FAMILIES, Host};
 use crate::trial::{Change, NewPool, Trial};
 use crate::{Affected, Area, Command, Facts, Problem, ProblemKind, Severity, Step, runbooks};
 
@@ -42,57 +43,57 @@ pub(crate) struct VxlanPools<'m> {
 }
 
 impl<'m> VxlanPools<'m> {
-    /// Finds them among `pools`, whose encapsulation is in `modes`. Returns `None` if there is none,
-    /// or if pools may be missing.
+    /// Finds them among `pools`, whose encapsulation is in `modes`. Returns `None` if there is none.
     pub(crate) fn new(
-        facts: &Facts<'_>,
+        calico: &Capabilities,
         pools: &[Row<PoolKind>],
         modes: &'m TunnelPools,
         family: Family,
     ) -> Option<Self> {
-        let mut ranges = cidrs_of(pools.iter().filter(|row| modes.vxlan.contains(&row.key)));
-        ranges.retain(|range| Family::of(*range) == family);
-        if ranges.is_empty() || facts.cache.holds.unknown_pools {
+        let mut rows: Vec<_> = pools
+            .iter()
+            .filter(|row| modes.vxlan.contains(&row.key))
+            .filter(|row| row.value.cidr.clone().map(Family::of) == Ok(family))
+            .cloned()
+            .collect();
+        if rows.is_empty() {
             return None;
         }
-        let mut pools = pools.to_vec();
-        for row in &mut pools {
-            row.value.deleting &= closes_deleting_pools(facts.calico);
+        for row in &mut rows {
+            row.value.deleting &= closes_deleting_pools(calico);
+            // calico-node keeps a tunnel address in a pool that another one masks.
+            row.value.allocatable = Allocatable::True;
         }
-        let mut open = enabled(&pools, family);
-        open.retain(|pool| modes.vxlan.contains(&pool.name));
+        let mut open = enabled(&rows, family);
         let serves_pods = open.iter().any(|pool| pool.pool.allows(Use::Workload));
-        open.retain(|pool| pool.pool.allows(Use::Tunnel));
+        // It skips a pool whose selector is invalid.
+        open.retain(|pool| pool.pool.allows(Use::Tunnel) && pool.node_selector.is_ok());
         Some(Self {
             modes,
             family,
-            ranges,
+            ranges: cidrs_of(&rows),
             for_tunnels: open,
             serves_pods,
         })
     }
 
-    /// Returns the pools from which a node can take the address of its tunnel; `None` for a Windows
-    /// node, which takes it from its own block.
-    pub(crate) fn of_node(&self, host: &Host) -> Option<Vec<IpNet>> {
-        let pools = &self.for_tunnels;
-        (!host.windows).then(|| {
-            self.modes.of_node(
-                vxlan_tunnel(self.family),
-                pools,
-                &host.labels,
-                host.wireguard,
-            )
+    /// Returns the pools from which a node can take the address of its tunnel. A Windows node takes
+    /// it from its own block instead.
+    pub(crate) fn of_node(&self, host: &Host) -> impl Iterator<Item = &Enabled> {
+        let tunnel = vxlan_tunnel(self.family);
+        self.for_tunnels.iter().filter(move |pool| {
+            let offered = self
+                .modes
+                .of_node(tunnel, [*pool], &host.labels, host.wireguard);
+            !offered.is_empty()
         })
     }
 
-    /// Returns the names of the enabled pools for tunnels that have these ranges.
-    pub(crate) fn names(&self, ranges: &[IpNet]) -> Vec<String> {
-        self.for_tunnels
-            .iter()
-            .filter(|pool| ranges.contains(&pool.cidr))
-            .map(|pool| pool.name.clone())
-            .collect()
+    /// Leaves out the pools for tunnels that `other` has, too.
+    pub(crate) fn without(mut self, other: &Self) -> Self {
+        let is_other = |pool: &Enabled| other.for_tunnels.iter().any(|o| o.name == pool.name);
+        self.for_tunnels.retain(|pool| !is_other(pool));
+        self
     }
 
     /// Returns whether a pod has or can get an address in one of them.
@@ -109,6 +110,22 @@ impl<'m> VxlanPools<'m> {
             .filter_map(|(_, block, slot)| pod_at(cache, block, slot))
             .map(|pod| cache.pod_text(pod))
     }
+}
+
+/// Returns the VXLAN tunnels that the pods of these pools need, as indices into
+/// [`TUNNEL_TYPES`](ipam_accounting::facts::TUNNEL_TYPES).
+pub fn needed_vxlan_tunnels(
+    cache: &Inventory,
+    calico: &Capabilities,
+    pools: &[Row<PoolKind>],
+    modes: &TunnelPools,
+) -> Vec<usize> {
+    FAMILIES
+        .into_iter()
+        .filter_map(|family| VxlanPools::new(calico, pools, modes, family))
+        .filter(|vxlan| vxlan.are_needed(cache))
+        .map(|vxlan| vxlan_tunnel(vxlan.family))
+        .collect()
 }
 
 /// Why a pool that allows tunnels gives them no address.
@@ -128,44 +145,63 @@ struct ClosedPool<'a> {
 /// Pods in VXLAN pools whose nodes have no pool for their tunnels.
 pub(crate) struct LostTunnels<'a> {
     family: Family,
-    /// The pool that has probably been the last one for these tunnels, if it still exists.
-    closed: Option<ClosedPool<'a>>,
+    /// The closed pools that may have served these nodes, the likeliest first.
+    closed: Vec<ClosedPool<'a>>,
+    nodes: usize,
     pods: BTreeSet<&'a str>,
 }
 
 impl<'a> LostTunnels<'a> {
-    /// Returns all such pods of a family, by their closed pool.
+    /// Returns all such pods of a family, by their likeliest closed pool.
     pub(crate) fn find(facts: &Facts<'a>, family: Family) -> Vec<Self> {
+        let cache = facts.cache;
         let modes = tunnel_pools(facts.pools).unwrap_or_default();
-        let Some(vxlan) = VxlanPools::new(facts, facts.pools, &modes, family) else {
+        let vxlan = VxlanPools::new(facts.calico, facts.pools, &modes, family);
+        let Some(vxlan) = vxlan.filter(|_| !cache.holds.unknown_pools) else {
             return Vec::new();
         };
         let closed = closed_for_tunnels(facts, &modes, family);
-        let mut by_pool = BTreeMap::<_, BTreeSet<_>>::new();
-        for node in facts.cache.live_nodes() {
-            let host = Host::of(facts.cache, node);
-            if vxlan.of_node(&host).is_some_and(|pools| pools.is_empty()) {
-                let last = closed.iter().find(|(_, nodes)| nodes.matches(&host.labels));
-                by_pool
-                    .entry(last.map(|(pool, _)| *pool))
-                    .or_default()
-                    .extend(vxlan.pods_on(facts.cache, node));
+        let mut by_pool = BTreeMap::new();
+        for node in cache.live_nodes() {
+            let host = Host::of(cache, node);
+            if host.windows || vxlan.of_node(&host).next().is_some() {
+                continue;
             }
+            let own: Vec<_> = closed
+                .iter()
+                .filter(|(_, nodes)| nodes.matches(&host.labels))
+                .map(|(pool, _)| *pool)
+                .collect();
+            let lost = by_pool.entry(own.first().copied()).or_insert(Self {
+                family,
+                closed: own,
+                nodes: 0,
+                pods: BTreeSet::new(),
+            });
+            lost.nodes += 1;
+            lost.pods.extend(vxlan.pods_on(cache, node));
         }
         by_pool
-            .into_iter()
-            .filter(|(_, pods)| !pods.is_empty())
-            .map(|(closed, pods)| Self {
-                family,
-                closed,
-                pods,
-            })
+            .into_values()
+            .filter(|lost| !lost.pods.is_empty())
             .collect()
+    }
+
+    /// Returns whether a closed pool may have served these tunnels, and new pods still need them.
+    pub(crate) fn may_need(&self, facts: &Facts<'_>, pool: &str) -> bool {
+        self.closed.iter().any(|closed| closed.name == pool) && !self.is_unwanted(facts)
+    }
+
+    /// Returns whether the Tigera operator has stopped requesting the family. Any pool of it, even
+    /// one only for tunnels, would make every new pod request it again.
+    fn is_unwanted(&self, facts: &Facts<'_>) -> bool {
+        let requested = facts.scope.still_requested(FAMILIES.into());
+        !requested.contains(&self.family) && !usual_families(facts).contains(&self.family)
     }
 
     /// Returns the name of the closed pool that was the last one for these tunnels.
     pub(crate) fn pool(&self) -> Option<&'a str> {
-        self.closed.map(|pool| pool.name)
+        self.closed.first().map(|pool| pool.name)
     }
 
     /// Returns what follows for the pods, as a clause.
@@ -179,7 +215,7 @@ impl<'a> LostTunnels<'a> {
             steps: self.steps(facts),
             ..Problem::new(kind, Area::Pools, Severity::Outage, self.impact())
         };
-        let Some(ClosedPool { name, closure }) = self.closed else {
+        let Some(&ClosedPool { name, closure }) = self.closed.first() else {
             return outage(ProblemKind::NoTunnelPool)
                 .with_detail("no pool provides VXLAN tunnel addresses for their nodes");
         };
@@ -191,7 +227,7 @@ impl<'a> LostTunnels<'a> {
         let mut problem = outage(kind).with_detail(format!(
             "pool {name} {state}, and no other pool provides VXLAN tunnel addresses"
         ));
-        if closure == Closure::Disabled {
+        if closure == Closure::Disabled && !self.is_unwanted(facts) {
             let alternative = "if you are draining the pool, add another VXLAN pool for tunnels";
             problem.evidence.push(alternative.into());
         }
@@ -204,37 +240,39 @@ impl<'a> LostTunnels<'a> {
             "add a VXLAN pool that allows tunnels",
             runbooks::TUNNEL_POOL,
         );
-        let Some(ClosedPool { name, closure }) = self.closed else {
+        let Some(&ClosedPool { name, closure }) = self.closed.first() else {
             return vec![add];
         };
+        let drain = |text| vec![Step::run(text, Command::ipamctl("drain").value(name))];
         match closure {
-            Closure::Disabled => self.enable_or_replace(facts, name),
-            Closure::Deleting => {
-                let drain = Command::ipamctl("drain").value(name);
-                vec![Step::run("see how to replace the pool", drain)]
-            }
+            _ if self.is_unwanted(facts) => drain("see how to move the pods out of the pool"),
+            Closure::Disabled => self.enable_or_replace(facts, name).unwrap_or(vec![add]),
+            Closure::Deleting => drain("see how to replace the pool"),
             Closure::SelectsNoNode => vec![add],
         }
     }
 
     /// Returns the steps that enable a pool, or that add a copy of it if that would do harm.
-    fn enable_or_replace(&self, facts: &Facts<'_>, pool: &str) -> Vec<Step> {
+    fn enable_or_replace(&self, facts: &Facts<'_>, pool: &str) -> Option<Vec<Step>> {
         let achieves = "gives the nodes tunnel addresses again";
         let Some(mut trial) = Trial::new(facts) else {
-            return Trial::ask_doctor();
+            return Some(Trial::ask_doctor());
         };
-        if let Ok(steps) = trial.take_with_room(Change::Enable(pool.into())) {
-            return Step::achieving(steps, achieves);
-        }
-        let nodes = facts.cache.live_nodes().map(|_| 0);
+        let harm = match trial.take_with_room(Change::Enable(pool.into())) {
+            Ok(steps) => return Some(Step::achieving(steps, achieves)),
+            Err(refusal) => refusal.harm,
+        };
+        let nodes = std::iter::repeat_n(0, self.nodes);
         let copy = NewPool::like(&trial, self.family, &[pool.into()]).for_nodes(nodes, 0);
-        trial.advise(Change::AddPool(copy), achieves)
+        let steps = trial.take_with_room(Change::AddPool(copy)).ok()?;
+        let achieves = format!("{achieves}. Enabling pool {pool} instead {harm}");
+        Some(Step::achieving(steps, &achieves))
     }
 }
 
 /// Returns the VXLAN pools that allow tunnels but give them no address, each with a selector of the
-/// nodes that it may have served. A pool without blocks comes last, because it may only stand for
-/// another network.
+/// nodes that it may have served. A pool that selects no node comes last, because pods may request it
+/// by name, and before it one without blocks, which may only stand for another network.
 fn closed_for_tunnels<'a>(
     facts: &Facts<'a>,
     modes: &TunnelPools,
@@ -249,6 +287,7 @@ fn closed_for_tunnels<'a>(
     let has_blocks = |cidr: &IpNet| facts.has_blocks(*cidr);
     rows.retain(|row| closure(facts, row).is_some());
     rows.sort_by_cached_key(|row| !row.value.cidr.as_ref().is_ok_and(has_blocks));
+    rows.sort_by_key(|row| closure(facts, row) == Some(Closure::SelectsNoNode));
     let describe = |row: &'a Row<PoolKind>| {
         let closure = closure(facts, row)?;
         let nodes = match closure {

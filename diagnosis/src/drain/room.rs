@@ -214,7 +214,12 @@ pub(super) fn elsewhere(
         .shortfalls
         .into_iter()
         .partition(|shortfall| shortfall.purpose == Use::Tunnel.as_str());
-    let losers = trial.tunnel_losers(&pool.disabling());
+    let losers = match refusal.map(|refusal| &refusal.harm) {
+        None => Vec::new(),
+        Some(Harm::LastTunnel(losers)) => losers.clone(),
+        // A worse harm hides that of the tunnels.
+        Some(_) => trial.tunnel_losers(&pool.disabling()),
+    };
     let lost = losers.into_iter().map(|loser| loser.shortfall).collect();
     let shortfalls = [merge_shortfalls(of_tunnels, lost), others].concat();
     room.shortfalls = merge_shortfalls(shortfalls, dependent);

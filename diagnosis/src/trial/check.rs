@@ -113,7 +113,10 @@ impl Harm {
                 "Use a different range, or first reserve the network that contains these addresses"
             }
             Self::LastRoom(_) => "First add a pool that these pods can use",
-            Self::LastTunnel(_) => "First add a VXLAN pool that allows tunnels",
+            Self::LastTunnel(_) => {
+                "First add a VXLAN pool that allows tunnels (see \
+                 docs/runbooks.md#a-pool-for-vxlan-tunnels)"
+            }
             Self::OverlapsPool(_) | Self::OverlapsBlock { .. } => {
                 "Use a different range, or the same block size as the existing blocks"
             }
@@ -143,6 +146,7 @@ impl Refusal {
                 "releasing the addresses".into()
             }
             Change::Adopt => "adopting the addresses".into(),
+            Change::AddPool(pool) if !pool.is_chosen() => "adding such a pool".into(),
             Change::AddPool(pool) => format!("adding a pool with the CIDR {}", pool.cidr),
             Change::Enable(pool) | Change::Reopen(pool) => format!("enabling pool {pool}"),
             Change::Disable { pool, .. } => format!("disabling pool {pool}"),

@@ -4,14 +4,24 @@
 //! no traffic with the pods of any VXLAN pool, even if it runs none of them itself.
 
 use ipam::audit::TunnelPools;
-use ipam::pools::Use;
+use ipam::capacity::Capacity;
+use ipam::pools::{Family, Use};
 use ipam_accounting::facts::NodeId;
 use ipam_inspect::tunnel_pools;
 use ipnet::IpNet;
 
 use super::{Change, Loser, Trial, model_of};
 use crate::cut_off::{VxlanPools, vxlan_tunnel};
-use crate::placement::{FAMILIES, Host, Shortfall};
+use crate::placement::{FAMILIES, Host, Placement, Shortfall};
+
+/// The tunnel of a node that loses a pool.
+struct Move {
+    host: Host,
+    /// The names of the pools that it loses.
+    from: Vec<String>,
+    /// The pools that it has left.
+    to: Vec<IpNet>,
+}
 
 impl Trial<'_> {
     /// Returns the encapsulation of the pools after the changes. A new pool has that of its model.
@@ -52,43 +62,71 @@ impl Trial<'_> {
         }
         let copy_before = self.copy();
         let copy_after = self.after(change.clone()).copy();
-        let mut survey = copy_after.survey(self.now());
         let mut losers = Vec::new();
         for family in FAMILIES {
-            let before = VxlanPools::new(facts, copy_before.pool_rows(), &modes, family);
-            let after = VxlanPools::new(facts, copy_after.pool_rows(), &modes, family);
-            let Some((before, after)) = before.zip(after) else {
+            let before = VxlanPools::new(facts.calico, copy_before.pool_rows(), &modes, family);
+            let after = VxlanPools::new(facts.calico, copy_after.pool_rows(), &modes, family);
+            if let Some((before, after)) = before.zip(after)
+                && after.are_needed(facts.cache)
+            {
+                let moves = self.moves(family, &before.without(&after), &after);
+                losers.extend(self.unplaced(family, moves, &copy_after, &modes));
+            }
+        }
+        losers
+    }
+
+    /// Returns the tunnels that need a new address, because the `closed` pools give way to those
+    /// that are `left`.
+    fn moves(&self, family: Family, closed: &VxlanPools<'_>, left: &VxlanPools<'_>) -> Vec<Move> {
+        let cache = self.facts().cache;
+        let mut moves = Vec::new();
+        for node in cache.live_nodes() {
+            let host = Host::of(cache, node);
+            let from: Vec<_> = closed.of_node(&host).map(|p| p.name.clone()).collect();
+            if host.windows || from.is_empty() {
                 continue;
+            }
+            let to: Vec<_> = left.of_node(&host).map(|pool| pool.cidr).collect();
+            if !self.keeps_tunnel(node, vxlan_tunnel(family), &to) {
+                moves.push(Move { host, from, to });
+            }
+        }
+        moves
+    }
+
+    /// Returns the tunnels that get no address in a copy. They all move at once, and so compete.
+    fn unplaced(
+        &self,
+        family: Family,
+        moves: Vec<Move>,
+        copy: &Capacity,
+        modes: &TunnelPools,
+    ) -> Vec<Loser> {
+        if moves.is_empty() {
+            return Vec::new();
+        }
+        let tunnel = vxlan_tunnel(family);
+        let mut survey = copy.survey(self.now());
+        let mut placement = Placement::new(copy.clone(), modes.clone(), self.now());
+        let mut losers = Vec::new();
+        for Move { host, from, to } in moves {
+            let shortfall = if to.is_empty() {
+                Some(Shortfall::of_lost_tunnel(&host, tunnel, family))
+            } else if self.facts().can_simulate() {
+                placement.addresses(&host, Use::Tunnel, family, &to, 1);
+                placement.shortfalls.pop()
+            } else {
+                let request = host.request(Use::Tunnel).pools(family, &to);
+                let room = survey.node(&request, family, host.labels.clone());
+                (room.total() == 0)
+                    .then(|| Shortfall::new(&host, Use::Tunnel, family, 1, room.reason()))
             };
-            if !after.are_needed(facts.cache) {
-                continue;
-            }
-            let tunnel = vxlan_tunnel(family);
-            for node in facts.cache.live_nodes() {
-                let host = Host::of(facts.cache, node);
-                let Some((had, left)) = before.of_node(&host).zip(after.of_node(&host)) else {
-                    continue;
-                };
-                if had == left || self.keeps_tunnel(node, tunnel, &left) {
-                    continue;
-                }
-                let shortfall = if left.is_empty() {
-                    Shortfall::of_lost_tunnel(&host, tunnel, family)
-                } else {
-                    let request = host.request(Use::Tunnel).pools(family, &left);
-                    let room = survey.node(&request, family, host.labels.clone());
-                    if room.total() > 0 {
-                        continue;
-                    }
-                    Shortfall::new(&host, Use::Tunnel, family, 1, room.reason())
-                };
-                let closed: Vec<_> = had.into_iter().filter(|p| !left.contains(p)).collect();
-                losers.push(Loser {
-                    family,
-                    pools: before.names(&closed),
-                    shortfall,
-                });
-            }
+            losers.extend(shortfall.map(|shortfall| Loser {
+                family,
+                pools: from,
+                shortfall,
+            }));
         }
         losers
     }

@@ -134,7 +134,12 @@ fn refusal(loaded: &Loaded, block: &EmptyBlock) -> Option<ReleaseResult> {
 fn ask_to_release(args: &ReleaseArgs, candidates: &[EmptyBlock]) -> Result<bool, Error> {
     let rows = all_with(candidates, ReleaseStatus::Leaked);
     note_lines(&table(&rows, &Screen::of(&args.output)));
-    let blocks = quantity(rows.len(), "block", "blocks");
+    let is_block = |block: &EmptyBlock| matches!(block.observed, Observed::EmptyBlock { .. });
+    let blocks = if candidates.iter().all(is_block) {
+        quantity(rows.len(), "block", "blocks")
+    } else {
+        quantity(rows.len(), "block affinity", "block affinities")
+    };
     confirmed(&format!("Release {blocks}?"))
 }
 

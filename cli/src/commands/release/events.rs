@@ -126,8 +126,10 @@ fn summary(user: &str, released: &[&ReleaseResult]) -> String {
         quantity(released.len(), "address", "addresses")
     } else if are_all("ipamhandle/") {
         quantity(released.len(), "handle", "handles")
-    } else {
+    } else if are_all("ipamblock/") {
         quantity(released.len(), "empty block", "empty blocks")
+    } else {
+        quantity(released.len(), "block affinity", "block affinities")
     };
     let mut text = format!("{user} released {objects} with ipamctl");
     let room = LONGEST_NOTE - format!(" and {} more", released.len()).len();

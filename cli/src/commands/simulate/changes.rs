@@ -373,8 +373,13 @@ impl Allocations {
         *self.to_reassign.entry(key).or_default() += 1;
     }
 
-    /// Assigns the addresses that have to move.
-    pub(super) fn place(&self, loaded: &Loaded, placement: &mut Placement) {
+    /// Assigns the addresses that have to move. Pods need the `needed_tunnels`, whichever pool they use.
+    pub(super) fn place(
+        &self,
+        loaded: &Loaded,
+        needed_tunnels: &[usize],
+        placement: &mut Placement,
+    ) {
         let cache = &loaded.cache;
         for (request, count) in &self.to_reassign {
             let Reassignment {
@@ -397,7 +402,7 @@ impl Allocations {
         for ((node, tunnel), pool) in &self.tunnels {
             if let Some(host) = Host::from_node(cache, *node)
                 && !placement.tunnel(&host, *tunnel)
-                && self.pools_with_pods.contains(pool)
+                && (needed_tunnels.contains(tunnel) || self.pools_with_pods.contains(pool))
             {
                 placement.lose_tunnel(&host, *tunnel, Family::of(*pool));
             }

@@ -13,7 +13,7 @@ use ipam::{Row, Time};
 use ipam_accounting::facts::{Lookup, NodeId, PodId, TUNNEL_TYPES};
 use ipam_accounting::{Evidence as _, Inventory, judge};
 use ipam_diagnosis::placement::{FAMILIES, Host, Placement, Shortfall, find_pool};
-use ipam_diagnosis::{Facts, Need, PodNeeds, stranded_machines};
+use ipam_diagnosis::{Facts, Need, PodNeeds, needed_vxlan_tunnels, stranded_machines};
 use ipam_inspect::named_pools::cidrs_of_pools;
 use ipam_inspect::{EVERY_SERVICE, Kinds};
 use ipam_objects::requests::{PodRequest, RequestAnnotations};
@@ -433,9 +433,15 @@ pub(super) fn run(args: &SimulateArgs) -> Result<CommandResult, Error> {
     let target = args.assigner.pass_on(args.source.target());
     let allocations = changed.free(args, &loaded, now);
     let progress = Progress::new("addresses assigned");
+    let needed_tunnels = needed_vxlan_tunnels(
+        &loaded.cache,
+        loaded.capabilities(),
+        changed.capacity.pool_rows(),
+        &changed.tunnels,
+    );
     let mut placement = Placement::new(changed.capacity, changed.tunnels, now)
         .with_progress(move |assigned| progress.set(assigned));
-    allocations.place(&loaded, &mut placement);
+    allocations.place(&loaded, &needed_tunnels, &mut placement);
     all.place(args, &mut placement)?;
     let placed = placement.finish();
     let after = placed.capacity;

@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 
 use crate::support::cluster::{printed, text};
 use crate::support::diagnosed::Diagnosed;
+use crate::support::fixtures::of_tunnel;
 use crate::support::simulated::{Simulated, created, patched, with_pool_at};
 use crate::support::wording::wording;
 
@@ -323,5 +324,53 @@ fn a_new_pool_hides_its_routes_if_the_other_pools_do() {
         );
         let pool = created(&simulated.commands[0]);
         assert_eq!(pool["spec"]["disableBGPExport"] == true, is_hidden);
+    }
+}
+
+#[test]
+fn the_tunnels_of_all_nodes_must_fit_into_the_other_pool() {
+    for (pods, needs_pool) in [(7, true), (6, false)] {
+        let cluster = running()
+            .pool("old", "10.0.0.0/24")
+            .spec(vxlan())
+            .spec(json!({"blockSize": 28}))
+            .pool("small", "10.1.0.0/29")
+            .spec(vxlan())
+            .used("10.1.0.0/29", "a", pods)
+            .pool("plain", "10.2.0.0/24");
+        let found = doctor(&cluster, false);
+        assert_eq!(found.commands()[0].contains("--add-pool"), needs_pool);
+    }
+}
+
+#[test]
+fn a_pool_that_pods_request_by_name_is_not_blamed_for_a_disabled_one() {
+    let cluster = with_tunnel_pool(without_tunnels())
+        .disabled()
+        .pool("static", "10.5.0.0/24")
+        .spec(vxlan())
+        .spec(json!({"nodeSelector": "!all()"}))
+        .used("10.5.0.0/29", "a", 1);
+    doctor(&cluster, true)
+        .needs(&["disabled-pool"])
+        .suggests(&["/tunnels "]);
+    printed(&cluster, "drain tunnels --skip-templates").never_suggests(&["kubectl delete ippools"]);
+}
+
+#[test]
+fn simulate_and_drain_keep_a_pool_that_is_only_for_tunnels() {
+    let cluster = |spec| {
+        with_tunnel_pool(without_tunnels().spec(spec))
+            .block("10.3.0.0/29", "c", &[of_tunnel("c")])
+            .node("c")
+            .annotated("projectcalico.org/IPv4VXLANTunnelAddr", "10.3.0.0")
+    };
+    let kind = "lists Tunnel in its allowedUses";
+    for command in [
+        "simulate --disable-pool tunnels",
+        "drain tunnels --skip-templates",
+    ] {
+        printed(&cluster(json!({})), command).mentions(&[kind]);
+        printed(&cluster(json!({"vxlanMode": "Never"})), command).omits(&[kind]);
     }
 }

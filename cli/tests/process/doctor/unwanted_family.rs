@@ -44,6 +44,17 @@ fn a_disabled_family_is_not_enabled_again_under_the_tigera_operator() {
 }
 
 #[test]
+fn no_pool_is_added_for_the_tunnels_of_a_disabled_family() {
+    let mut cluster = after_ipv6("k8s,kdd,operator");
+    let pool = cluster.0.iter_mut().find(|o| o["metadata"]["name"] == "v6");
+    pool.expect("a pool")["spec"]["vxlanMode"] = "Always".into();
+    Diagnosed::of(&cluster, &[])
+        .needs(&["disabled-pool"])
+        .suggests(&["drain v6"]);
+    printed(&cluster, "drain v6 --skip-templates").omits(&["#a-pool-for-vxlan-tunnels"]);
+}
+
+#[test]
 fn the_only_family_of_the_pods_is_still_needed() {
     let installed = json!({"spec": {"clusterType": "k8s,kdd,operator"}});
     let cluster = Cluster::new("v3.32.1")

@@ -18,7 +18,7 @@ use crate::clocks::Now;
 use crate::observe::gauges::{Gauges, InBlocks};
 use crate::observe::room::{Rooms, ShortNodes};
 use crate::observe::snapshot::StateSnapshot;
-use crate::plan::{Action, Plan, next_due, plan};
+use crate::plan::{Action, Observed, Plan, next_due, plan};
 
 /// A pool.
 pub struct PoolView {
@@ -395,6 +395,16 @@ pub(super) fn describe(action: &Action) -> ActionDescription {
             what: "free addresses after cooldown",
             object: block.to_string(),
             why: "cooldown has ended",
+        },
+        Action::ReleaseBlock {
+            node,
+            block,
+            observed: Observed::RowOnly { .. },
+            ..
+        } => ActionDescription {
+            what: "delete block affinity",
+            object: format!("{block} of {node}"),
+            why: "the node does not own the block",
         },
         Action::ReleaseBlock { node, block, .. } => ActionDescription {
             what: "release block",

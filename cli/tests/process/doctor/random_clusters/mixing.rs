@@ -20,7 +20,8 @@ pub fn add_second_pool(world: &mut World, random: &mut Rng) {
     }
     // Calico tries the pools in the order of their names.
     let name = random.choice(["early", "spare"]).expect("a name");
-    world.add_pool(name, range(Family::V4, SECOND, 6), false);
+    let bits = random.choice([3, 6, 6]).expect("a number");
+    world.add_pool(name, range(Family::V4, SECOND, bits), false);
     let uses: [&[&str]; 4] = [
         &["Workload", "Tunnel"],
         &["Workload"],
