@@ -60,6 +60,8 @@ pub struct Remedies<'a> {
     advice: OnceCell<Option<RoomAdvice<'a>>>,
     room: OnceCell<RoomRemedies<'a>>,
     lost_tunnels: OnceCell<Vec<LostTunnels<'a>>>,
+    /// The blocks whose pods a stale affinity may cut off.
+    blackholed: OnceCell<BTreeSet<ipnet::IpNet>>,
     /// The steps that restore the traffic for a cause. Thousands of findings may need the same.
     cures: RefCell<BTreeMap<Cause, Vec<Step>>>,
 }
@@ -81,6 +83,7 @@ impl<'a> Remedies<'a> {
             advice: OnceCell::new(),
             room: OnceCell::new(),
             lost_tunnels: OnceCell::new(),
+            blackholed: OnceCell::new(),
             cures: RefCell::default(),
         };
         for finding in facts.findings.unwrap_or_default() {

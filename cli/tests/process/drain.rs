@@ -460,7 +460,13 @@ fn the_first_step_names_what_pods_would_lose_in_their_next_pool() {
         (json!({"disableBGPExport": true}), "disableBGPExport"),
     ] {
         let spec = json!({ "spec": spec });
-        let mut cluster = enabled(drained()).resident().change("IPPool", spec.clone());
+        let for_tunnels =
+            json!({"vxlanMode": "Always", "ipipMode": "Never", "allowedUses": ["Tunnel"]});
+        let mut cluster = enabled(drained())
+            .resident()
+            .change("IPPool", spec.clone())
+            .pool("tunnels", "10.2.0.0/28")
+            .spec(for_tunnels);
         let (list, _) = listed(Some(&cluster), DRAIN);
         assert!(advice(&list)[0].contains(lost), "{list:#}");
 

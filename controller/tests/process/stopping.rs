@@ -303,7 +303,7 @@ async fn shutdown_writes_no_further_block_but_finishes_the_handles() {
 async fn shutdown_finishes_the_affinity_of_a_deleted_block() {
     let config = without_limits();
     let script = "node a\npool p 10.0.0.0/16\ndatastore ready\n\
-        block 10.0.0.0/30 gone\nblock 10.0.0.4/30 gone";
+        block 10.0.0.0/30 dead\nblock 10.0.0.4/30 dead";
     let (store, mut feed, mut operator) = cluster(script, &config);
     let clocks = RealClocks::starting_at(None);
     let mut context = context(config, Leadership::alone(clocks), clocks);

@@ -25,11 +25,27 @@ pub(super) struct StaleAffinity<'f, 'a> {
 }
 
 impl<'a> Remedies<'a> {
+    /// Returns whether a finding is about an affinity that may cut pods off, or says that the block
+    /// of such an affinity has several.
+    pub(super) fn is_about_stale_affinity(&self, finding: &AnyFinding) -> bool {
+        let row = finding.subject.as_ref().map(|subject| &subject.row);
+        let (Some(FindingKind::DuplicateAffinity), Some(SubjectRow::Block(cidr))) =
+            (finding.kind.basic(), row)
+        else {
+            return self.stale_affinity(finding).is_some();
+        };
+        let blackholed = self.blackholed.get_or_init(|| {
+            let findings = self.facts.findings.unwrap_or_default().iter();
+            findings
+                .filter_map(|finding| self.stale_affinity(finding))
+                .map(|stale| stale.block.cidr)
+                .collect()
+        });
+        blackholed.contains(&cidr.net())
+    }
+
     /// Returns the affinity of a finding, if it may cut pods off.
-    pub(super) fn stale_affinity<'f>(
-        &self,
-        finding: &'f AnyFinding,
-    ) -> Option<StaleAffinity<'f, 'a>> {
+    fn stale_affinity<'f>(&self, finding: &'f AnyFinding) -> Option<StaleAffinity<'f, 'a>> {
         let cache = self.facts.cache;
         let SubjectRow::Affinity(Owner::Host(node), cidr) = &finding.subject.as_ref()?.row else {
             return None;

@@ -203,7 +203,7 @@ impl Remedies<'_> {
             && finding.subject.as_ref().is_some_and(is_needed)
         {
             Cause::Unallocated
-        } else if self.stale_affinity(finding).is_some() {
+        } else if self.is_about_stale_affinity(finding) {
             Cause::StaleAffinity
         } else if basic.is_some_and(|finding| self.facts.opt_outs.keeps(&finding)) {
             Cause::IndexKept

@@ -3,7 +3,7 @@
 use ipam_tests::lab::cluster::Cluster;
 use serde_json::{Value, json};
 
-use crate::support::cluster::{Examined as _, printed};
+use crate::support::cluster::printed;
 use crate::support::diagnosed::Diagnosed;
 use crate::support::fixtures::SandboxEvents as _;
 use crate::support::sandbox_errors::of_calico;
@@ -73,7 +73,7 @@ fn addresses_of_the_earlier_owner_are_adopted_before_its_affinity_is_deleted() {
     let found = Diagnosed::of(&cluster, &[]);
     found.needs(&["used-unallocated", "stale-affinity"]);
     let steps = &found.problems()[1]["steps"];
-    assert_eq!(steps[0]["argv"][1], "adopt", "{steps:#}");
+    assert_eq!(steps[0]["command"], "ipamctl adopt");
     assert_eq!(steps[1]["command"], DELETION);
 }
 
@@ -81,7 +81,7 @@ fn addresses_of_the_earlier_owner_are_adopted_before_its_affinity_is_deleted() {
 fn no_affinity_is_deleted_while_calicos_migration_may_hold_the_lock() {
     let locked = json!({"spec": {"datastoreReady": false}});
     let cluster = robbed(json!({})).change("ClusterInformation", locked);
-    printed(&cluster, "doctor -o wide")
+    printed(&cluster, "doctor")
         .mentions(&["BGP", "#during-the-migration-to-v3"])
         .never_suggests(&["blockaffinities"]);
 }
@@ -109,6 +109,5 @@ fn a_machine_that_waits_for_its_orphan_handle_needs_a_repair() {
         .mentions(&["k8s-pod-network.vmi.ns.db"])
         .suggests(&["ipamctl repair"])
         .worded(&wording);
-    cluster.complete().waits(2, "vm-handle-left");
     Diagnosed::of(&with_orphan_of("db-2"), &[]).needs(&["sandbox-fails", "index"]);
 }

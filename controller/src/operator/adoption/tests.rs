@@ -285,7 +285,7 @@ async fn cancel_and_complete(cause: Cause, at: usize) -> bool {
     assert!(test.operator.adoption.thread.is_some(), "still permitted");
     match cause {
         Cause::Leadership => {
-            test.context.observer.status.stop();
+            test.context.leadership.set_until(std::time::Duration::ZERO);
             answer.notify_one();
             until_done(&mut test).await;
             // The next leader knows nothing of the adoption.
