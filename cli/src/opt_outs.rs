@@ -31,8 +31,8 @@ pub(crate) struct OptOutProblems {
     warnings: Vec<String>,
     /// Why opt-outs of an installed operator may be missing.
     gaps: Vec<String>,
-    /// Whether the configuration file of an installed operator could not be fetched.
-    lacks_file: bool,
+    /// Whether a request for the opt-outs of an installed operator has failed.
+    has_failed_read: bool,
     /// Whether an operator without pods would not have been found.
     may_be_stopped: bool,
     /// Whether an operator may exist whose configuration could not be looked for.
@@ -82,7 +82,7 @@ impl OptOutArgs {
             notes: Vec::new(),
             warnings: corrections.collect(),
             gaps: configured.gaps.clone(),
-            lacks_file: installed
+            has_failed_read: installed
                 .is_some_and(|found| found.configs.files.values().any(Result::is_err)),
             may_be_stopped,
             may_miss_operator: self.config.is_none()
@@ -191,6 +191,7 @@ fn recall_pools(loaded: &mut Loaded, configured: &Configured, problems: &mut Opt
     let remembered = match cluster.wait(remembered_pools(&cluster.store, &installed.leases)) {
         Ok(remembered) => remembered,
         Err(e) => {
+            problems.has_failed_read = true;
             problems.gaps.push(format!(
                 "cannot list Leases ({e}), where the operator stores the CIDRs of deleted pools \
                  that have an opt-out ({names})"
@@ -258,9 +259,9 @@ impl OptOutProblems {
         if force || self.gaps.is_empty() {
             return Ok(());
         }
-        let role = if self.lacks_file {
-            "If you may not read the operator's ConfigMap, ask for the role ipamctl-operator \
-             (examples/ipamctl/operator-role.yaml). "
+        let role = if self.has_failed_read {
+            "If you lack a permission, ask for the roles ipamctl-read and ipamctl-operator \
+             (see examples/ipamctl). "
         } else {
             ""
         };

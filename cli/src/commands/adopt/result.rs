@@ -291,7 +291,7 @@ impl Results {
     /// Formats the addresses and the blocks.
     pub(super) fn list(&self, screen: &Screen) -> String {
         let mut table = TextTable::new([
-            column("ADDRESS", 0),
+            folded("ADDRESS", 0),
             column("RESULT", 0),
             folded("USED BY", 0),
             column("NODE", 2),

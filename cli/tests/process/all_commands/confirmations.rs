@@ -9,6 +9,7 @@ use crate::support::shell::{ipamctl, result};
 const COLUMNS: usize = 80;
 const DELETED_POD: &str = "kube-prometheus-stack-operator-7d9c6bb8f4-5xkqz-with-a-long-suffix";
 const RUNNING_POD: &str = "opentelemetry-collector-gateway-6f7b9c5d48-q2w7n-with-a-long-suffix";
+const IPV6: &str = "fd00:10:48:0:586d:4461:e980:a285";
 const NODE: &str = "ip-10-120-200-101.ap-southeast-2.compute.internal";
 const DELETED_NODE: &str = "ip-10-120-200-102.ap-southeast-2.compute.internal";
 
@@ -57,6 +58,8 @@ async fn every_confirmation_shows_long_names_in_full() {
         .with(json!({"spec": {"affinityClaimTime": "2020-01-01T00:00:00Z"}}))
         .block("10.1.0.16/29", NODE, &[])
         .pod(RUNNING_POD, NODE, "10.1.0.17")
+        .pool("six", "fd00:10:48::/48")
+        .pod("six", NODE, IPV6)
         .complete()
         .calico("IPAMHandle", &orphan, handle);
     let lab = lab(cluster).await;
@@ -74,7 +77,9 @@ async fn every_confirmation_shows_long_names_in_full() {
 
     let adoptions = shown(&lab, "adopt");
     let users = column(&adoptions, "USED BY", "REASON");
-    assert_eq!(users, format!("podns/{RUNNING_POD}"));
+    assert_eq!(users, format!("podns/{RUNNING_POD}podns/six"));
+    let addresses = column(&adoptions, "ADDRESS", "RESULT");
+    assert_eq!(addresses, format!("10.1.0.17{IPV6}"));
 
     let repairs = shown(&lab, "repair --wait 0s --force");
     assert!(repairs.contains(&orphan), "{repairs}");

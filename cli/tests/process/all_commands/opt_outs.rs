@@ -168,7 +168,7 @@ async fn works_with_the_permissions_of_the_operator(lab: &Lab) {
     let why = "cannot be read from config.yaml of ConfigMap ops/gc (forbidden";
     assert!(gone.is_empty() && err.contains(why), "{err}");
     let (before_force, _) = err.split_once("--force").expect("the last resort");
-    assert!(before_force.contains("role ipamctl-operator"), "{err}");
+    assert!(before_force.contains("ipamctl-operator"), "{err}");
     let (gone, err) = release(&ips, Some("gc-0")).await;
     let note =
         "note: listing Services is forbidden, so load balancer addresses are not evaluated\n";
