@@ -21,7 +21,7 @@ use crate::facts::cidrs_of;
 use crate::{Facts, Step, runbooks};
 
 pub use self::tunnels::needed_vxlan_tunnels;
-pub(crate) use self::tunnels::{LostTunnels, VxlanPools, vxlan_tunnel};
+pub(crate) use self::tunnels::{LostTunnels, VxlanPools, nodes_without_tunnel, vxlan_tunnel};
 
 pub(crate) const UNREACHABLE: &str = "may be unreachable from other nodes";
 

@@ -5,6 +5,7 @@
 //! * A pod is ended only if the datastore is open, every address in use is protected, and a
 //!   successor on the same node has room. Otherwise, the steps for that come first.
 //! * A step ends one pod, or rolls out one workload. Another diagnosis follows a single pod.
+//! * No pod is ended whose successor may use a VXLAN pool on a node without a pool for its tunnel.
 //! * No pod is ended whose address somebody else uses, if IPAM could then assign the address.
 //!
 //! No pod is deleted while another pod of its workload is waiting for an address, or while an Event

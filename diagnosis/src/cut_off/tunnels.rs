@@ -89,6 +89,11 @@ impl<'m> VxlanPools<'m> {
         })
     }
 
+    /// Returns whether a node needs a pool for its tunnel, and has none.
+    fn lacks_tunnel(&self, host: &Host) -> bool {
+        !host.windows && self.of_node(host).next().is_none()
+    }
+
     /// Leaves out the pools for tunnels that `other` has, too.
     pub(crate) fn without(mut self, other: &Self) -> Self {
         let is_other = |pool: &Enabled| other.for_tunnels.iter().any(|o| o.name == pool.name);
@@ -128,6 +133,24 @@ pub fn needed_vxlan_tunnels(
         .collect()
 }
 
+/// Returns the nodes on which a pod with an address of a VXLAN pool would be unreachable, each with
+/// the family of that pool.
+pub(crate) fn nodes_without_tunnel(
+    facts: &Facts<'_>,
+    modes: &TunnelPools,
+) -> BTreeSet<(NodeId, Family)> {
+    let mut nodes = BTreeSet::new();
+    for family in FAMILIES {
+        let Some(vxlan) = VxlanPools::new(facts.calico, facts.pools, modes, family) else {
+            continue;
+        };
+        let all = facts.cache.live_nodes();
+        let lacking = all.filter(|node| vxlan.lacks_tunnel(&Host::of(facts.cache, *node)));
+        nodes.extend(lacking.map(|node| (node, family)));
+    }
+    nodes
+}
+
 /// Why a pool that allows tunnels gives them no address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Closure {
@@ -164,7 +187,7 @@ impl<'a> LostTunnels<'a> {
         let mut by_pool = BTreeMap::new();
         for node in cache.live_nodes() {
             let host = Host::of(cache, node);
-            if host.windows || vxlan.of_node(&host).next().is_some() {
+            if !vxlan.lacks_tunnel(&host) {
                 continue;
             }
             let own: Vec<_> = closed

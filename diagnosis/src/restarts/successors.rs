@@ -5,17 +5,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::IpAddr;
 
-use ipam::audit::OtherIpam;
+use ipam::audit::{OtherIpam, TunnelPools};
 use ipam::capacity::Survey;
 use ipam::pools::{Family, Use, enabled, pool_for};
 use ipam::selector::Labels;
 use ipam_accounting::Evidence as _;
 use ipam_accounting::facts::{Lookup, NodeId, OwnerClass, PodFacts, PodId};
 use ipam_accounting::launchers::LAUNCHER;
+use ipam_inspect::tunnel_pools;
 use ipam_objects::capabilities::checks_use_of_fixed_addresses;
 use ipam_objects::requests::{PodGroup, PodRequest};
 use ipam_objects::workloads::Workload;
 
+use crate::cut_off::nodes_without_tunnel;
 use crate::message::{is_ipam_error, other_network};
 use crate::naming::Naming;
 use crate::need::{Need, usual_families};
@@ -37,6 +39,8 @@ pub(super) enum Obstacle {
     NodeNotReady,
     /// Its end would free an address that somebody else uses.
     OwnsSharedAddress,
+    /// The successor may get an address in a VXLAN pool, and its node has no pool for the tunnel.
+    NoTunnelPool,
     /// Another pod of its workload waits, or IPAM fails for a cause that no object shows.
     NewPodsWait,
 }
@@ -48,6 +52,13 @@ impl Obstacle {
                 let text =
                     format!("do not delete {pods}, because that would stop a virtual machine");
                 return Step::see(text, runbooks::VMS);
+            }
+            Self::NoTunnelPool => {
+                let text = format!(
+                    "do not delete {pods} yet, because a replacement pod may be unreachable from \
+                     other nodes. First add a VXLAN pool that allows tunnels"
+                );
+                return Step::see(text, runbooks::TUNNEL_POOL);
             }
             Self::NewPodsWait => {
                 let text =
@@ -103,6 +114,8 @@ pub(crate) struct Successors<'a> {
     groups: BTreeMap<PodId, &'a PodGroup>,
     replicas: BTreeMap<Owner<'a>, Vec<PodId>>,
     waiting: BTreeMap<Owner<'a>, Vec<PodId>>,
+    modes: TunnelPools,
+    without_tunnel: BTreeSet<(NodeId, Family)>,
     /// Whether IPAM refuses a pod for which the copy has room, as when a file on its node names a deleted pool.
     is_copy_wrong: bool,
 }
@@ -124,6 +137,7 @@ impl<'a> Successors<'a> {
                 }
             }
         }
+        let modes = tunnel_pools(facts.pools).unwrap_or_default();
         let mut all = Self {
             facts: *facts,
             requests,
@@ -132,6 +146,8 @@ impl<'a> Successors<'a> {
             groups,
             replicas,
             waiting: BTreeMap::new(),
+            without_tunnel: nodes_without_tunnel(facts, &modes),
+            modes,
             is_copy_wrong: false,
         };
         for pod in waiting_pods(facts, requests) {
@@ -263,6 +279,7 @@ impl<'a> Successors<'a> {
             }
             _ if awaited.iter().any(|pod| self.is_on_unready_node(*pod)) => Obstacle::NodeNotReady,
             _ if self.owns_shared_address(pod) => Obstacle::OwnsSharedAddress,
+            _ if self.may_lack_tunnel(pod) => Obstacle::NoTunnelPool,
             _ if self.is_copy_wrong || waiting.any(|other| *other != pod) => Obstacle::NewPodsWait,
             _ => return None,
         })
@@ -291,8 +308,23 @@ impl<'a> Successors<'a> {
             && self.lack(pod, count).is_none()
     }
 
+    /// Returns whether the successor of a pod may use a VXLAN pool on a node without a tunnel.
+    fn may_lack_tunnel(&self, pod: PodId) -> bool {
+        let is_vxlan = |pool: &String| self.modes.vxlan.contains(pool);
+        let is_cut_off = |Tight { node, need, room }: Tight| {
+            self.without_tunnel.contains(&(node, need.family)) && room.pools.iter().any(is_vxlan)
+        };
+        !self.without_tunnel.is_empty() && self.needs(pod).into_iter().flatten().any(is_cut_off)
+    }
+
     /// Returns the need that the successor of a pod may not meet, as the last of so many.
     pub(super) fn lack(&self, pod: PodId, count: usize) -> Option<Tight> {
+        self.needs(pod)?
+            .find(|tight| tight.need.unusable.is_some() || tight.room.total() < count as u128)
+    }
+
+    /// Returns each need of the successor of a pod, with its room on the same node.
+    fn needs(&self, pod: PodId) -> Option<impl Iterator<Item = Tight>> {
         let facts = &self.facts;
         let node = self
             .facts_of(pod)?
@@ -310,11 +342,10 @@ impl<'a> Successors<'a> {
             )
         });
         let host = Host::of(facts.cache, node);
-        needs.into_iter().find_map(|need| {
+        Some(needs.into_iter().map(move |need| {
             let room = need.room(&mut self.survey.borrow_mut(), &host);
-            let is_short = need.unusable.is_some() || room.total() < count as u128;
-            is_short.then_some(Tight { node, need, room })
-        })
+            Tight { node, need, room }
+        }))
     }
 
     pub(super) fn tunnels_without_room(&self, tunnels: &[(NodeId, Family)]) -> Vec<Tight> {

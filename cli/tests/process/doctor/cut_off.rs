@@ -241,6 +241,17 @@ fn pods_need_a_pool_for_tunnels_even_if_none_is_disabled() {
 }
 
 #[test]
+fn no_pod_is_moved_to_a_vxlan_pool_without_tunnels() {
+    let for_pods = beside_another_pool()
+        .spec(vxlan())
+        .spec(json!({"allowedUses": ["Workload"]}));
+    printed(&for_pods, "doctor")
+        .mentions(&["a replacement pod may be unreachable", TUNNEL_POOL])
+        .never_suggests(&["kubectl delete pod"]);
+    printed(&with_tunnel_pool(for_pods), "doctor").suggests(&["kubectl delete pod"]);
+}
+
+#[test]
 fn a_node_needs_no_pool_for_tunnels_without_pods_or_with_windows() {
     let only_zone_a =
         with_tunnel_pool(without_tunnels()).spec(json!({"nodeSelector": "has(zone)"}));

@@ -6,7 +6,7 @@
 //! | its VXLAN pool is deleted | `restore`, `restore-only-pool` |
 //! | it is in a VXLAN pool, and its block is missing | `adopt` |
 //! | it is in a VXLAN pool, and its node has no tunnel address | `disable`, `no-tunnel-pool` |
-//! | it is in a pool without encapsulation, and another node has an affinity for its node's block that is not `pending` | `bgp-claimed` |
+//! | it is outside VXLAN pools, and another node has an affinity for its node's block that is not `pending` | `bgp-claimed` |
 //!
 //! The model says nothing about an address in overlapping pools that differ in encapsulation.
 
@@ -61,12 +61,12 @@ impl Objects {
     fn obstacle(&self, record: &Record, ip: IpAddr, node: &str) -> Option<&'static str> {
         let pools = around(&self.pools, ip);
         let is_vxlan = |pool: &&Value| pool["vxlanMode"] == "Always";
-        if pools.is_empty() {
-            let was_vxlan = record.has_overlay
-                && ip.is_ipv4()
-                && record.deleted_pools.iter().any(|pool| pool.contains(&ip));
-            was_vxlan.then_some("its pool is deleted")
-        } else if pools.iter().all(is_vxlan) {
+        let was_vxlan = record.has_overlay
+            && ip.is_ipv4()
+            && record.deleted_pools.iter().any(|pool| pool.contains(&ip));
+        if pools.is_empty() && was_vxlan {
+            Some("its pool is deleted")
+        } else if !pools.is_empty() && pools.iter().all(is_vxlan) {
             self.obstacle_in_tunnel(record, ip, node)
         } else if pools.iter().any(is_vxlan) {
             None
