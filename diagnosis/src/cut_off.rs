@@ -3,6 +3,7 @@
 //! Calico needs a pool to route a block, and a node gives up its VXLAN tunnel address if no enabled
 //! pool offers one. Settings of Felix and BGP are not read, so no text claims that traffic is lost.
 
+mod affinities;
 mod tunnels;
 
 use std::collections::BTreeSet;
@@ -20,6 +21,7 @@ use ipnet::IpNet;
 use crate::facts::cidrs_of;
 use crate::{Facts, Step, runbooks};
 
+pub(crate) use self::affinities::condition_of_replacement;
 pub use self::tunnels::needed_vxlan_tunnels;
 pub(crate) use self::tunnels::{LostTunnels, VxlanPools, nodes_without_tunnel, vxlan_tunnel};
 

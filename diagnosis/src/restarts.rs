@@ -28,7 +28,7 @@ use crate::room::Key;
 use crate::room_advice::{RoomAdvice, Tight};
 use crate::step::MAX_COMMANDS;
 use crate::trial::Trial;
-use crate::{Affected, Facts, Step, changes, rollout, runbooks, unlocking};
+use crate::{Affected, Facts, Step, changes, cut_off, rollout, runbooks, unlocking};
 
 /// Number of pods that a sentence names.
 const NAMED: usize = 3;
@@ -55,6 +55,8 @@ pub(crate) struct Restarts<'a> {
     successors: Option<Successors<'a>>,
     /// The steps that lift the lock, if there is one.
     unlocking: Vec<Step>,
+    /// What a person must make sure of before any pod of this cluster is ended.
+    condition: Option<String>,
     advice: OnceCell<Option<RoomAdvice<'a>>>,
     /// The steps that make room. Thousands of findings may need the same.
     room: RefCell<BTreeMap<Key, Vec<Step>>>,
@@ -73,6 +75,7 @@ impl<'a> Restarts<'a> {
                 .then(|| Successors::new(facts, requests, &trial)),
             protection: protection.unwrap_or_default(),
             unlocking: unlocking::steps(facts),
+            condition: cut_off::condition_of_replacement(facts),
             advice: OnceCell::new(),
             room: RefCell::default(),
         })
@@ -172,6 +175,7 @@ impl<'a> Restarts<'a> {
             restart
                 .condition
                 .into_iter()
+                .chain(self.condition.as_deref())
                 .fold(step, Step::after_checking)
         };
         let mut affected = BTreeMap::<_, usize>::new();

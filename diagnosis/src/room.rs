@@ -10,11 +10,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ipam::audit::{AnyFinding, AnyFindingKind, FindingKind};
 use ipam::capacity::{Demand, NamespaceRequest, NodeRoom, Survey};
-use ipam::pools::{Family, enabled};
+use ipam::pools::{Family, Use, enabled};
 use ipam::selector::Labels;
 use ipam_accounting::facts::NodeId;
 use ipam_accounting::plural::quantity;
 use ipam_inspect::named_pools::{NamedPools, PoolUsers, cidrs_of_pools};
+use ipam_objects::wire::Encapsulation;
 use ipnet::IpNet;
 
 use self::remedy::{DesertedBlocks, Plan};
@@ -350,7 +351,24 @@ impl<'a> Shortages<'a> {
                 .keys()
                 .next()
                 .is_some_and(|pods| pods.needs.iter().all(|need| need.named.is_empty()))
-            && node().is_some_and(|node| shortage.full_nodes.contains(&node))
+            && node().is_some_and(|node| {
+                shortage.full_nodes.contains(&node) && self.serve_tunnels(&key.pools, node)
+            })
+    }
+
+    /// Returns whether a copy of any of these pools would give a node's tunnel an address.
+    fn serve_tunnels(&self, pools: &[String], node: NodeId) -> bool {
+        let has_wireguard = Host::of(self.facts.cache, node).wireguard.contains(&true);
+        let mut rows = self
+            .facts
+            .pools
+            .iter()
+            .filter(|row| pools.contains(&row.key));
+        rows.all(|row| {
+            row.value.allows(Use::Tunnel)
+                && (has_wireguard
+                    || Encapsulation::read(row).is_none_or(|modes| modes.ipip || modes.vxlan))
+        })
     }
 
     pub(crate) fn plan(&self, forecast: &Forecast<'_>, side: Side<'_>) -> Plan {

@@ -75,6 +75,7 @@ impl Outcome {
         let mut released = BTreeMap::<Option<NodeId>, u128>::new();
         for (_, block, _) in trial
             .unreserved(trial.released())
+            .filter(|ip| !trial.has_users_in(&[(*ip).into()]))
             .flat_map(|ip| facts.cache.allocations_at(ip))
         {
             match block.owner {

@@ -121,7 +121,7 @@ pub(super) fn plan<'a>(
         .iter()
         .flat_map(|side| side.key.pools.clone())
         .collect();
-    planner.unused = Unused::in_pools(facts, forecast, deserted, &pools);
+    planner.unused = Unused::in_pools(facts, forecast, deserted, trial, &pools);
     planner.plan(&sides, &pools);
     planner.plan
 }
@@ -350,6 +350,9 @@ impl<'a> Planner<'a> {
         self.started = Some(outcome.started);
         let waiting = self.own.shortage.pods.len();
         if waiting > 0 && outcome.started > before {
+            if self.counts_on_used_addresses(draft, outcome) {
+                return Achievement::NotEnough;
+            }
             return Achievement::StartsPods {
                 started: outcome.started,
                 waiting,
@@ -365,6 +368,22 @@ impl<'a> Planner<'a> {
         } else {
             Achievement::PreparesNext
         }
+    }
+
+    /// Returns whether fewer pods start once the addresses in use are protected, as they are by the
+    /// steps that create a pool.
+    fn counts_on_used_addresses(&self, draft: &Draft<'_>, outcome: Outcome) -> bool {
+        if draft.trial.new_pools().next().is_none() {
+            return false;
+        }
+        let protections = draft.trial.protections();
+        if protections.is_empty() {
+            return false;
+        }
+        let protected = protections
+            .into_iter()
+            .fold(draft.clone(), |draft, change| draft.after(change));
+        protected.outcome(self.facts, self.own, None).started < outcome.started
     }
 
     /// Warns of the addresses that a deleted or disabled pool would hand out again.

@@ -11,7 +11,7 @@ use ipam_accounting::facts::NodeId;
 use ipam_accounting::set::overlap;
 use ipnet::IpNet;
 
-use super::users::User;
+use super::users::{Protection, User};
 use super::{Change, Setting, Trial};
 use crate::Affected;
 use crate::facts::cidrs_of;
@@ -402,6 +402,34 @@ impl Trial<'_> {
     /// Returns whether a reservation has an address before the changes.
     pub(crate) fn is_reserved(&self, ip: IpAddr) -> bool {
         self.subject.capacity.is_reserved(ip)
+    }
+
+    /// Returns the addresses that a pod, a tunnel, a node or a Service uses without an allocation.
+    pub(crate) fn used_addresses(&self) -> impl Iterator<Item = IpAddr> {
+        self.subject.users().keys().copied()
+    }
+
+    /// Returns the unchecked changes that protect the addresses of pods and tunnels that have no
+    /// allocation.
+    pub(crate) fn protections(&self) -> Vec<Change> {
+        let users = self.subject.users();
+        if !users.values().any(User::can_be_protected) {
+            return Vec::new();
+        }
+        let (adopted, reserved): (Vec<_>, Vec<_>) = self
+            .endangered()
+            .into_iter()
+            .filter(|(_, user)| user.can_be_protected())
+            .partition(|(_, user)| matches!(user.protection, Protection::Adoption(_)));
+        let mut changes = Vec::new();
+        if !adopted.is_empty() {
+            changes.push(Change::Adopt);
+        }
+        if !reserved.is_empty() {
+            let ips = reserved.into_iter().map(|(ip, _)| ip);
+            changes.push(Change::reserve("in-use", ips));
+        }
+        changes
     }
 
     /// Returns whether a pod, a tunnel, a node or a Service uses an address in these ranges.

@@ -69,7 +69,7 @@ impl<'a> Subject<'a> {
         }
     }
 
-    fn users(&self) -> &BTreeMap<IpAddr, User> {
+    pub(super) fn users(&self) -> &BTreeMap<IpAddr, User> {
         self.users.get_or_init(|| users(&self.facts))
     }
 

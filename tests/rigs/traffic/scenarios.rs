@@ -293,7 +293,14 @@ async fn refuse_deletion_of_affinities(cluster: &Cluster, affinity: &str) {
         .create(&object("ValidatingAdmissionPolicyBinding", binding))
         .await;
     let attempt = format!("kubectl delete blockaffinity {affinity} --dry-run=server");
-    let is_refused = async || cluster.terminal.shell(&attempt).await.says("denied");
+    let is_refused = async || {
+        cluster
+            .terminal
+            .shell(&attempt)
+            .await
+            .errors
+            .contains("denied")
+    };
     until("the deletion of affinities is refused", is_refused).await;
 }
 

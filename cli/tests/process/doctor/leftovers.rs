@@ -3,9 +3,10 @@
 use ipam_tests::lab::cluster::Cluster;
 use serde_json::{Value, json};
 
+use crate::drain::owned;
 use crate::support::cluster::printed;
 use crate::support::diagnosed::Diagnosed;
-use crate::support::fixtures::SandboxEvents as _;
+use crate::support::fixtures::{SandboxEvents as _, of_pod};
 use crate::support::sandbox_errors::of_calico;
 use crate::support::wording::wording;
 
@@ -75,6 +76,25 @@ fn addresses_of_the_earlier_owner_are_adopted_before_its_affinity_is_deleted() {
     let steps = &found.problems()[1]["steps"];
     assert_eq!(steps[0]["command"], "ipamctl adopt");
     assert_eq!(steps[1]["command"], DELETION);
+}
+
+#[test]
+fn a_step_that_replaces_a_pod_warns_of_an_affinity_for_a_range_without_pods() {
+    const WARNING: &str = "#stale-block-affinities";
+    let moving = two_nodes()
+        .pool("old", "10.1.0.0/24")
+        .disabled()
+        .block("10.1.0.0/29", "a", &[of_pod("x", "a")])
+        .pod("x", "a", "10.1.0.0")
+        .with(owned("apps/v1", "StatefulSet", "s"));
+    let outside = two_nodes().used("10.1.0.0/29", "a", 1);
+    for (cluster, command) in [(moving, "drain old --skip-templates"), (outside, "doctor")] {
+        for (state, warns) in [("pendingDeletion", true), ("pending", false)] {
+            let cluster = with_affinity(cluster.clone(), json!({ "state": state }));
+            let text = printed(&cluster, command).0;
+            assert_eq!(text.contains(WARNING), warns, "{text}");
+        }
+    }
 }
 
 #[test]

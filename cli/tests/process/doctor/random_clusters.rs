@@ -226,6 +226,20 @@ fn following_doctor_harms_no_random_cluster() {
 }
 
 #[test]
+#[ignore = "needs optimisation"]
+fn following_doctor_harms_no_rare_cluster() {
+    let seeds = [
+        // `release --all-leaked` also frees a node's address in a pool that a later step enables.
+        403,
+        // The protection before a new pool takes room from the pods that the pool is to start.
+        593, 814, // A copy of the full pool of the pods allows no tunnels.
+        1140,
+    ];
+    let failures = failures(&seeds.map(Run::of));
+    assert!(failures.is_empty(), "\n{}", failures.join("\n"));
+}
+
+#[test]
 fn following_doctor_restores_a_cluster_that_looks_like_host_local() {
     let mut statements = 0;
     for seed in 0..20 {

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use super::super::residents::{Remedy, Resident, WorkloadName, rolls};
 use super::{Plan, Stage, step};
+use crate::cut_off::condition_of_replacement;
 use crate::restarts::Successors;
 use crate::{Command, Step, changes};
 
@@ -235,6 +236,16 @@ impl<'a> Plan<'a> {
                 description += " Also make sure that each StatefulSet can tolerate losing one \
                     pod, because a StatefulSet stops each pod before it starts the replacement.";
             }
+        }
+        let replaces_pods = matches!(
+            remedy,
+            Remedy::Restart
+                | Remedy::TemplateAnnotation
+                | Remedy::DeletePods
+                | Remedy::NoController
+        );
+        if replaces_pods && let Some(condition) = condition_of_replacement(&self.input.facts) {
+            description += &format!(" Before you replace a pod, make sure that {condition}.");
         }
         if remedy == Remedy::Tunnel
             && let Some(nodes) = self.nodes_that_stall_calico()

@@ -11,6 +11,7 @@ use ipam_inspect::empty_blocks::{Kept, of_deleted_nodes, old_enough_at};
 use ipnet::IpNet;
 
 use super::measure::Measure;
+use crate::trial::Trial;
 use crate::{Affected, Facts, Forecast, Leak, runbooks};
 
 /// An unused block of a deleted node.
@@ -81,6 +82,9 @@ impl DesertedBlocks {
 #[derive(Default)]
 pub(super) struct Unused<'a> {
     pub leaks: Vec<&'a Leak>,
+    /// The leaked addresses of other pools that somebody else uses. The same command releases them,
+    /// so the trial must check them.
+    used_elsewhere: Vec<IpAddr>,
     blocks: Vec<&'a DesertedBlock>,
     kept: Vec<&'a DesertedBlock>,
 }
@@ -90,12 +94,26 @@ impl<'a> Unused<'a> {
         facts: &Facts<'_>,
         forecast: &'a Forecast<'_>,
         deserted: &'a DesertedBlocks,
+        trial: &Trial<'_>,
         pools: &[String],
     ) -> Self {
+        let leaks = forecast.releasable_in(facts.cache, pools);
+        let is_released = |ip: &IpAddr| {
+            facts.cache.allocations_at(*ip).any(|(at, block, _)| {
+                forecast.leak(at).is_some_and(Leak::can_be_released)
+                    && !pools.iter().any(|p| p == facts.cache.pool_text(block.cidr))
+            })
+        };
+        let used_elsewhere = if leaks.is_empty() {
+            Vec::new()
+        } else {
+            trial.used_addresses().filter(is_released).collect()
+        };
         let blocks = pools.iter().filter_map(|pool| deserted.0.get(pool));
         let (blocks, kept) = blocks.flatten().partition(|block| block.kept.is_none());
         Self {
-            leaks: forecast.releasable_in(facts.cache, pools),
+            leaks,
+            used_elsewhere,
             blocks,
             kept,
         }
@@ -103,7 +121,10 @@ impl<'a> Unused<'a> {
 
     /// Returns the ways to release it, the shortest first.
     pub(super) fn candidates(&self) -> Vec<Vec<Measure>> {
-        let release = || Measure::Release(self.leaks.iter().map(|leak| leak.ip).collect());
+        let release = || {
+            let own = self.leaks.iter().map(|leak| leak.ip);
+            Measure::Release(own.chain(self.used_elsewhere.iter().copied()).collect())
+        };
         let all: Vec<_> = self.blocks.iter().map(|block| block.cidr).collect();
         let empty = self.blocks.iter().filter(|block| !block.has_leaks);
         let empty: Vec<_> = empty.map(|block| block.cidr).collect();
