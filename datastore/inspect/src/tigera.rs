@@ -67,7 +67,8 @@ pub fn requires_dual_stack(
     !has_single_stack_pod_since(cache, v4.max(v6), choosing)
 }
 
-/// Returns the family that new pods request, if the other one has no active pool.
+/// Returns the family that new pods request, if all pools of the other one are disabled. A family
+/// whose pools are deleted does not count, because the Installation may still list them.
 pub(crate) fn only_family(
     cache: &Inventory,
     calico: &Capabilities,
@@ -77,11 +78,14 @@ pub(crate) fn only_family(
         return None;
     }
     let has_pool = |family| active_pools(pools, family).next().is_some();
-    match (has_pool(Family::V4), has_pool(Family::V6)) {
-        (true, false) => Some(Family::V4),
-        (false, true) => Some(Family::V6),
-        (true, true) | (false, false) => None,
-    }
+    let is_disabled = |family| {
+        let mut cidrs = pools.iter().flat_map(|row| &row.value.cidr);
+        !has_pool(family) && cidrs.any(|cidr| Family::of(*cidr) == family)
+    };
+    [(Family::V4, Family::V6), (Family::V6, Family::V4)]
+        .into_iter()
+        .find(|(only, other)| has_pool(*only) && is_disabled(*other))
+        .map(|(only, _)| only)
 }
 
 fn created(pool: &Row<PoolKind>) -> Option<Time> {

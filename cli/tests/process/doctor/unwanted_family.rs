@@ -44,6 +44,13 @@ fn a_disabled_family_is_not_enabled_again_under_the_tigera_operator() {
 }
 
 #[test]
+fn a_family_whose_pool_is_deleted_is_still_needed() {
+    let mut cluster = after_ipv6("k8s,kdd,operator");
+    cluster.0.retain(|o| o["metadata"]["name"] != "v6");
+    Diagnosed::of(&cluster, &[]).needs(&["no-pool"]);
+}
+
+#[test]
 fn no_pool_is_added_for_the_tunnels_of_a_disabled_family() {
     let mut cluster = after_ipv6("k8s,kdd,operator");
     let pool = cluster.0.iter_mut().find(|o| o["metadata"]["name"] == "v6");
