@@ -356,15 +356,12 @@ impl<'a> Shortages<'a> {
             })
     }
 
-    /// Returns whether a copy of any of these pools would give a node's tunnel an address.
+    /// Returns whether a new pool like these would give a node's tunnel an address. It copies the
+    /// first of them.
     fn serve_tunnels(&self, pools: &[String], node: NodeId) -> bool {
         let has_wireguard = Host::of(self.facts.cache, node).wireguard.contains(&true);
-        let mut rows = self
-            .facts
-            .pools
-            .iter()
-            .filter(|row| pools.contains(&row.key));
-        rows.all(|row| {
+        let find = |name: &String| self.facts.pools.iter().find(|row| row.key == *name);
+        pools.iter().find_map(find).is_some_and(|row| {
             row.value.allows(Use::Tunnel)
                 && (has_wireguard
                     || Encapsulation::read(row).is_none_or(|modes| modes.ipip || modes.vxlan))

@@ -3,6 +3,8 @@
 //! Under BGP, a node blackholes the range of each of its affinities that is not `pending`. That harms
 //! nobody until a pod of another node gets an address there.
 
+use ipam::Owner;
+use ipam::audit::{FindingKind, SubjectRow};
 use ipam::pools::enabled;
 use ipam_accounting::inventory::RowState;
 use ipam_inspect::empty_blocks::{Kept, affinities_without_block, obstacle_of_affinity};
@@ -31,7 +33,9 @@ pub(crate) fn condition_of_replacement(facts: &Facts<'_>) -> Option<String> {
         .live_nodes()
         .flat_map(|node| affinities_without_block(cache, node))
         .filter(|(_, row)| row.state != RowState::Pending)
-        .any(|(cidr, _)| routed.iter().any(|pool| pool.contains(&cidr)) && !is_lost(cidr));
+        .map(|(cidr, _)| cidr)
+        .chain(half_deleted(facts))
+        .any(|cidr| routed.iter().any(|pool| pool.contains(&cidr)) && !is_lost(cidr));
     has_stale.then(|| {
         format!(
             "the stale block affinities are removed (see {}). Otherwise, a replacement pod may be \
@@ -39,4 +43,17 @@ pub(crate) fn condition_of_replacement(facts: &Facts<'_>) -> Option<String> {
             runbooks::STALE_AFFINITIES
         )
     })
+}
+
+/// Returns the ranges of the half-deleted affinities of existing nodes, which only an audit shows.
+fn half_deleted(facts: &Facts<'_>) -> impl Iterator<Item = IpNet> {
+    let findings = facts.findings.unwrap_or_default().iter();
+    findings
+        .filter(|finding| finding.kind.basic() == Some(FindingKind::HalfDeleted))
+        .filter_map(|finding| match &finding.subject.as_ref()?.row {
+            SubjectRow::Affinity(Owner::Host(node), cidr) => {
+                facts.cache.has_node(node).then(|| cidr.net())
+            }
+            _ => None,
+        })
 }

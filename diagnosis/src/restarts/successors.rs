@@ -310,11 +310,26 @@ impl<'a> Successors<'a> {
 
     /// Returns whether the successor of a pod may use a VXLAN pool on a node without a tunnel.
     fn may_lack_tunnel(&self, pod: PodId) -> bool {
-        let is_vxlan = |pool: &String| self.modes.vxlan.contains(pool);
-        let is_cut_off = |Tight { node, need, room }: Tight| {
-            self.without_tunnel.contains(&(node, need.family)) && room.pools.iter().any(is_vxlan)
+        if self.without_tunnel.is_empty() {
+            return false;
+        }
+        let Some(node) = self.facts_of(pod).and_then(|facts| facts.node) else {
+            return false;
         };
-        !self.without_tunnel.is_empty() && self.needs(pod).into_iter().flatten().any(is_cut_off)
+        let is_cut_off = |family, pool: &String| {
+            self.without_tunnel.contains(&(node, family)) && self.modes.vxlan.contains(pool)
+        };
+        if let Some(PodRequest::Fixed(ips)) = self.request(pod) {
+            return ips.iter().any(|ip| {
+                let family = Family::of_ip(*ip);
+                let pools = enabled(self.facts.pools, family);
+                pool_for(*ip, &pools).is_some_and(|pool| is_cut_off(family, &pool.name))
+            });
+        }
+        self.needs(pod).into_iter().flatten().any(|tight| {
+            let mut pools = tight.room.pools.iter();
+            pools.any(|pool| is_cut_off(tight.need.family, pool))
+        })
     }
 
     /// Returns the need that the successor of a pod may not meet, as the last of so many.

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use crate::support::cluster::{printed, text};
 use crate::support::diagnosed::Diagnosed;
-use crate::support::fixtures::of_tunnel;
+use crate::support::fixtures::{of_pod, of_tunnel};
 use crate::support::simulated::{Simulated, created, patched, with_pool_at};
 use crate::support::wording::wording;
 
@@ -247,6 +247,28 @@ fn no_pod_is_moved_to_a_vxlan_pool_without_tunnels() {
         .spec(json!({"allowedUses": ["Workload"]}));
     printed(&for_pods, "doctor")
         .mentions(&["a replacement pod may be unreachable", TUNNEL_POOL])
+        .never_suggests(&["kubectl delete pod"]);
+    printed(&with_tunnel_pool(for_pods), "doctor").suggests(&["kubectl delete pod"]);
+}
+
+#[test]
+fn no_pod_is_moved_to_a_fixed_address_without_a_tunnel() {
+    let requests = json!({"cni.projectcalico.org/ipAddrs": r#"["10.1.0.9"]"#});
+    let for_pods = Cluster::new("v3.32.1")
+        .calico(
+            "IPAMConfig",
+            "default",
+            json!({"autoAllocateBlocks": true, "strictAffinity": false}),
+        )
+        .node("a")
+        .block("10.0.0.0/29", "a", &[of_pod("fixed", "a")])
+        .pod("fixed", "a", "10.0.0.0")
+        .with(json!({"metadata": {"annotations": requests}}))
+        .pool("new", "10.1.0.0/24")
+        .spec(vxlan())
+        .spec(json!({"allowedUses": ["Workload"]}));
+    printed(&for_pods, "doctor")
+        .mentions(&[TUNNEL_POOL])
         .never_suggests(&["kubectl delete pod"]);
     printed(&with_tunnel_pool(for_pods), "doctor").suggests(&["kubectl delete pod"]);
 }

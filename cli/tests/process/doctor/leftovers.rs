@@ -88,13 +88,18 @@ fn a_step_that_replaces_a_pod_warns_of_an_affinity_for_a_range_without_pods() {
         .pod("x", "a", "10.1.0.0")
         .with(owned("apps/v1", "StatefulSet", "s"));
     let outside = two_nodes().used("10.1.0.0/29", "a", 1);
-    for (cluster, command) in [(moving, "drain old --skip-templates"), (outside, "doctor")] {
+    for (cluster, command) in [
+        (moving, "drain old --skip-templates"),
+        (outside.clone(), "doctor"),
+    ] {
         for (state, warns) in [("pendingDeletion", true), ("pending", false)] {
             let cluster = with_affinity(cluster.clone(), json!({ "state": state }));
             let text = printed(&cluster, command).0;
             assert_eq!(text.contains(WARNING), warns, "{text}");
         }
     }
+    let half_deleted = with_affinity(outside, json!({"deleted": "true"}));
+    printed(&half_deleted, "doctor").mentions(&[WARNING]);
 }
 
 #[test]
