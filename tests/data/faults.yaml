@@ -563,8 +563,8 @@
       - [HealthyWithUnreachablePod]
   changes:
     - file: diagnosis/src/cut_off/tunnels.rs
-      old: 'if «host.windows» || vxlan.of_node(&host)'
-      new: 'host.windows || closed.is_empty()'
+      old: 'if «!vxlan.lacks_tunnel(&host)» {'
+      new: '!vxlan.lacks_tunnel(&host) || closed.is_empty()'
 
 # No step is checked in its trial. doctor then enables a pool that only exempts the nodes from NAT,
 # takes the last room by a reservation or by disabling a pool, and brings a deleted pool back before

@@ -115,6 +115,7 @@ impl User {
                 key @ ("cidr" | "blockSize" | "nodeSelector" | "disabled") => after(key),
                 "vxlanMode" | "ipipMode" => "Never",
                 "natOutgoing" => "true",
+                "disableBGPExport" => "false",
                 _ => value,
             };
             pool += &format!("{key}: {value}\n");
