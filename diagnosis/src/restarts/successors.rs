@@ -39,6 +39,8 @@ pub(super) enum Obstacle {
     NodeNotReady,
     /// Its end would free an address that somebody else uses.
     OwnsSharedAddress,
+    /// Its end would free the address of a node or Service.
+    OwnsExternalAddress,
     /// The successor may get an address in a VXLAN pool, and its node has no pool for the tunnel.
     NoTunnelPool,
     /// Another pod of its workload waits, or IPAM fails for a cause that no object shows.
@@ -71,6 +73,10 @@ impl Obstacle {
                 "kubectl can delete only the mirror pod of a static pod, which keeps running"
             }
             Self::NodeNotReady => "a node that is not ready would block the replacement pod",
+            Self::OwnsExternalAddress => {
+                "the deletion would free the address of a node or Service, which must be reserved \
+                 first"
+            }
             Self::OwnsSharedAddress => {
                 "the deletion would free an address that another pod or tunnel also uses"
             }
@@ -114,6 +120,8 @@ pub(crate) struct Successors<'a> {
     groups: BTreeMap<PodId, &'a PodGroup>,
     replicas: BTreeMap<Owner<'a>, Vec<PodId>>,
     waiting: BTreeMap<Owner<'a>, Vec<PodId>>,
+    /// The addresses of nodes and Services that a pod would get if they were free.
+    external: BTreeSet<IpAddr>,
     modes: TunnelPools,
     without_tunnel: BTreeSet<(NodeId, Family)>,
     /// Whether IPAM refuses a pod for which the copy has room, as when a file on its node names a deleted pool.
@@ -146,6 +154,7 @@ impl<'a> Successors<'a> {
             groups,
             replicas,
             waiting: BTreeMap::new(),
+            external: trial.unreserved_external_addresses(),
             without_tunnel: nodes_without_tunnel(facts, &modes),
             modes,
             is_copy_wrong: false,
@@ -279,6 +288,9 @@ impl<'a> Successors<'a> {
             }
             _ if awaited.iter().any(|pod| self.is_on_unready_node(*pod)) => Obstacle::NodeNotReady,
             _ if self.owns_shared_address(pod) => Obstacle::OwnsSharedAddress,
+            _ if facts.ips.iter().any(|ip| self.external.contains(ip)) => {
+                Obstacle::OwnsExternalAddress
+            }
             _ if self.may_lack_tunnel(pod) => Obstacle::NoTunnelPool,
             _ if self.is_copy_wrong || waiting.any(|other| *other != pod) => Obstacle::NewPodsWait,
             _ => return None,

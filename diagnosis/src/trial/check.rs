@@ -409,6 +409,14 @@ impl Trial<'_> {
         self.subject.users().keys().copied()
     }
 
+    /// Returns the addresses of nodes and Services that lie in an enabled pool, and are not reserved.
+    pub(crate) fn unreserved_external_addresses(&self) -> BTreeSet<IpAddr> {
+        let open = self.facts().pools.iter().filter(|row| !row.value.disabled);
+        let mut users = self.subject.users_in(&cidrs_of(open));
+        users.retain(|_, user| !user.can_be_protected());
+        self.unreserved(users.into_keys()).collect()
+    }
+
     /// Returns the unchecked changes that protect the addresses of pods and tunnels that have no
     /// allocation.
     pub(crate) fn protections(&self) -> Vec<Change> {

@@ -234,6 +234,8 @@ fn following_doctor_harms_no_rare_cluster() {
         // The protection before a new pool takes room from the pods that the pool is to start.
         593, 814, // A copy of the full pool of the pods allows no tunnels.
         1140,
+        // A pod that is restarted for one address has that of a node as its other.
+        2480,
     ];
     let failures = failures(&seeds.map(Run::of));
     assert!(failures.is_empty(), "\n{}", failures.join("\n"));
