@@ -221,9 +221,8 @@ fn is_problem(finding: &AnyFinding) -> bool {
 /// Returns the problems that the findings show, except those that other parts of the diagnosis
 /// report with more knowledge.
 pub(crate) fn problems(facts: &Facts<'_>) -> Vec<Problem> {
-    let remedies = Remedies::new(facts);
-    // The diagnosis has its own problems for a lack of room.
-    remedies.room.get_or_init(RoomRemedies::default);
+    let mut remedies = Remedies::new(facts);
+    remedies.plan_room_only_for_tunnels();
     let groups = remedies.by_cause(facts.findings.unwrap_or_default());
     let mut problems = Vec::from_iter(crate::unprotected::problems(facts, |cases, cost| {
         remedies.protect_despite(cases, cost)

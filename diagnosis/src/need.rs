@@ -1,12 +1,14 @@
-//! What a pod asks of the pools, once its annotations are resolved.
+//! What a pod asks of the pools, once its annotations are resolved, and what a tunnel asks.
 
 use ipam::Row;
 use ipam::assign::AutoAssign;
+use ipam::audit::TunnelPools;
 use ipam::capacity::{NodeRoom, Survey};
 use ipam::model::PoolKind;
-use ipam::pools::{Family, Use, enabled};
+use ipam::pools::{Enabled, Family, Use, enabled};
 use ipam::selector::Labels;
 use ipam_accounting::facts::NodeId;
+use ipam_inspect::tunnel_pools;
 use ipam_objects::requests::PodRequest;
 use ipnet::IpNet;
 
@@ -14,11 +16,12 @@ use crate::Facts;
 use crate::naming::{Naming, Unusable, cidrs_of_entries, first_unusable};
 use crate::placement::{FAMILIES, Host};
 
-/// What a pod asks of the pools of one family.
+/// What a pod or tunnel asks of the pools of one family.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Need {
     /// The family.
     pub family: Family,
+    pub(crate) purpose: Use,
     /// Labels of its namespace.
     pub(crate) namespace: Labels,
     /// The pools that it names; none if one of the names is wrong.
@@ -36,6 +39,14 @@ pub struct PodNeeds {
     pub node: NodeId,
     /// IPv4 comes first.
     pub needs: Vec<Need>,
+}
+
+/// A need that a node can meet only so many more times.
+#[derive(Clone)]
+pub(crate) struct Tight {
+    pub node: NodeId,
+    pub need: Need,
+    pub room: NodeRoom,
 }
 
 /// Returns the index of a family in an array with an entry for each.
@@ -60,6 +71,7 @@ impl Need {
         };
         Self {
             family,
+            purpose: Use::Workload,
             namespace,
             named,
             naming: None,
@@ -77,6 +89,18 @@ impl Need {
         let entries = naming.as_ref().map(|naming| &naming.entries[..]);
         let need = Self::new(pools, family, namespace, entries.unwrap_or_default());
         Self { naming, ..need }
+    }
+
+    /// Returns the need of a tunnel for an address of the `named` pools, or else of any.
+    pub(crate) fn of_tunnel(family: Family, named: Vec<IpNet>) -> Self {
+        Self {
+            family,
+            purpose: Use::Tunnel,
+            namespace: Labels::new(),
+            named,
+            naming: None,
+            unusable: None,
+        }
     }
 
     /// Returns the needs of a pod that gets the `usual` families unless its request chooses; none if
@@ -118,9 +142,9 @@ impl Need {
         self.unusable.as_ref().filter(|_| self.named.is_empty())
     }
 
-    /// Returns the request of the CNI plugin, without the numbers of addresses.
+    /// Returns the request of the CNI plugin or calico-node, without the numbers of addresses.
     pub(crate) fn request(&self, host: &Host) -> AutoAssign {
-        host.request(Use::Workload)
+        host.request(self.purpose)
             .namespace(self.namespace.clone())
             .pools(self.family, &self.named)
     }
@@ -128,6 +152,34 @@ impl Need {
     /// Returns the room that a node has for this need.
     pub fn room(&self, survey: &mut Survey, host: &Host) -> NodeRoom {
         survey.node(&self.request(host), self.family, host.labels.clone())
+    }
+}
+
+/// Finds the needs of tunnels. calico-node names the pools that have the encapsulation of a tunnel,
+/// so room for the pods of a node need not be room for its tunnel.
+pub(crate) struct TunnelNeeds {
+    pub modes: TunnelPools,
+    /// The enabled pools that allow tunnels.
+    pools: Vec<Enabled>,
+}
+
+impl TunnelNeeds {
+    pub(crate) fn new(rows: &[Row<PoolKind>]) -> Self {
+        let mut pools = FAMILIES.map(|family| enabled(rows, family)).concat();
+        pools.retain(|pool| pool.pool.allows(Use::Tunnel));
+        Self {
+            modes: tunnel_pools(rows).unwrap_or_default(),
+            pools,
+        }
+    }
+
+    /// Returns `None` if no pool gives the node such a tunnel. `tunnel` is an index into
+    /// [`TUNNEL_TYPES`](ipam_accounting::facts::TUNNEL_TYPES).
+    pub(crate) fn get(&self, host: &Host, tunnel: usize) -> Option<Need> {
+        let named = self
+            .modes
+            .of_node(tunnel, &self.pools, &host.labels, host.wireguard);
+        Some(Need::of_tunnel(Family::of(*named.first()?), named))
     }
 }
 

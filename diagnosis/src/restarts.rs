@@ -17,15 +17,16 @@ mod successors;
 
 use std::cell::{OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
-use ipam::pools::Family;
 use ipam_accounting::facts::{NodeId, PodId};
 use ipam_accounting::plural::quantity;
 
 use self::successors::Obstacle;
 pub(crate) use self::successors::Successors;
+use crate::need::Tight;
 use crate::room::Key;
-use crate::room_advice::{RoomAdvice, Tight};
+use crate::room_advice::RoomAdvice;
 use crate::step::MAX_COMMANDS;
 use crate::trial::Trial;
 use crate::{Affected, Facts, Step, changes, cut_off, rollout, runbooks, unlocking};
@@ -41,7 +42,8 @@ pub(crate) struct Restart<'r> {
     pub effect: &'r str,
     /// What a person must make sure of before it.
     pub condition: Option<&'r str>,
-    pub tunnels: Vec<(NodeId, Family)>,
+    /// Nodes, each with the address of its tunnel.
+    pub tunnels: Vec<(NodeId, IpAddr)>,
     /// The steps for these tunnels.
     pub tunnel_steps: Vec<Step>,
 }
@@ -128,7 +130,9 @@ impl<'a> Restarts<'a> {
         });
         let taken = restart.tunnels.len();
         let mut tight = successors.tunnels_without_room(&restart.tunnels);
+        let mut lack = "a tunnel would not get another address";
         if tight.is_empty() {
+            lack = "a replacement pod would not get an address";
             let (possible, short): (Vec<_>, Vec<_>) = pods
                 .iter()
                 .partition(|pod| successors.lack(**pod, taken + 1).is_none());
@@ -151,7 +155,7 @@ impl<'a> Restarts<'a> {
             if steps.is_empty() {
                 steps = self.make_room(tight);
             }
-            steps.push(again("a replacement pod would not get an address"));
+            steps.push(again(lack));
         }
         steps.extend(
             obstacles

@@ -4,18 +4,18 @@
 mod outcome;
 mod remedy;
 mod shortage;
+mod tunnels;
 
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use ipam::audit::{AnyFinding, AnyFindingKind, FindingKind};
 use ipam::capacity::{Demand, NamespaceRequest, NodeRoom, Survey};
-use ipam::pools::{Family, Use, enabled};
+use ipam::pools::{Family, enabled};
 use ipam::selector::Labels;
 use ipam_accounting::facts::NodeId;
 use ipam_accounting::plural::quantity;
 use ipam_inspect::named_pools::{NamedPools, PoolUsers, cidrs_of_pools};
-use ipam_objects::wire::Encapsulation;
 use ipnet::IpNet;
 
 use self::remedy::{DesertedBlocks, Plan};
@@ -32,6 +32,7 @@ use crate::{
 pub(crate) use self::remedy::Achievement;
 pub(crate) use self::remedy::{Growth, Side, require_strict_affinity};
 pub(crate) use self::shortage::{Key, Lack, Shortage, Usage};
+pub(crate) use self::tunnels::WaitingTunnels;
 
 /// Room below which a node is low on it, as by default for the operator.
 const LOW_ROOM: u128 = 10;
@@ -44,6 +45,7 @@ pub(crate) struct Shortages<'a> {
     pub trial: Trial<'a>,
     deserted: OnceCell<DesertedBlocks>,
     pub all: BTreeMap<Key, Shortage>,
+    pub tunnels: WaitingTunnels<'a>,
     /// By the names of the pools.
     usages: BTreeMap<Vec<String>, Usage>,
     /// Nodes that have room, but for fewer than [`LOW_ROOM`] pods.
@@ -54,9 +56,11 @@ impl<'a> Shortages<'a> {
     /// Asks for the next pod of each node, and of each namespace that has pools of its own.
     /// Returns `None` if the facts lack the objects for that.
     pub(crate) fn survey(facts: &Facts<'a>) -> Option<Self> {
+        let mut survey = facts.capacity?.survey(facts.observed_at());
         let mut shortages = Self {
             facts: *facts,
-            survey: facts.capacity?.survey(facts.observed_at()),
+            tunnels: WaitingTunnels::new(facts, &mut survey),
+            survey,
             trial: Trial::new(facts)?,
             deserted: OnceCell::new(),
             all: BTreeMap::new(),
@@ -343,29 +347,13 @@ impl<'a> Shortages<'a> {
 
     fn is_tunnel_of(&self, key: &Key, shortage: &Shortage, finding: &AnyFinding) -> bool {
         let node = || self.facts.cache.node_id(&finding.object.name);
-        finding.kind.basic() == Some(FindingKind::TunnelWithoutRoom)
-            && finding.family == Some(key.family)
-            && !key.pools.is_empty()
+        self.tunnels.can_use(finding, &key.pools)
             && shortage
                 .needs
                 .keys()
                 .next()
                 .is_some_and(|pods| pods.needs.iter().all(|need| need.named.is_empty()))
-            && node().is_some_and(|node| {
-                shortage.full_nodes.contains(&node) && self.serve_tunnels(&key.pools, node)
-            })
-    }
-
-    /// Returns whether a new pool like these would give a node's tunnel an address. It copies the
-    /// first of them.
-    fn serve_tunnels(&self, pools: &[String], node: NodeId) -> bool {
-        let has_wireguard = Host::of(self.facts.cache, node).wireguard.contains(&true);
-        let find = |name: &String| self.facts.pools.iter().find(|row| row.key == *name);
-        pools.iter().find_map(find).is_some_and(|row| {
-            row.value.allows(Use::Tunnel)
-                && (has_wireguard
-                    || Encapsulation::read(row).is_none_or(|modes| modes.ipip || modes.vxlan))
-        })
+            && node().is_some_and(|node| shortage.full_nodes.contains(&node))
     }
 
     pub(crate) fn plan(&self, forecast: &Forecast<'_>, side: Side<'_>) -> Plan {

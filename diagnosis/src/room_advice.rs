@@ -7,8 +7,8 @@ use ipam::selector::Labels;
 use ipam_accounting::facts::{NodeId, OwnerClass};
 
 use crate::naming::{NamedBy, Naming};
-use crate::need::{Need, index_of};
-use crate::room::{Key, Shortage, Shortages, Side, pool_name};
+use crate::need::{Need, Tight, index_of};
+use crate::room::{Key, Shortage, Shortages, Side, WaitingTunnels, pool_name};
 use crate::trial::{Change, NewPool};
 use crate::{Facts, Forecast, Step, Waiting};
 
@@ -21,13 +21,6 @@ pub struct RoomAdvice<'a> {
     facts: Facts<'a>,
     forecast: Forecast<'a>,
     shortages: Shortages<'a>,
-}
-
-/// A need that a node can meet only so many more times.
-pub(crate) struct Tight {
-    pub node: NodeId,
-    pub need: Need,
-    pub room: NodeRoom,
 }
 
 impl<'a> RoomAdvice<'a> {
@@ -73,22 +66,15 @@ impl<'a> RoomAdvice<'a> {
         self.steps(&tight.collect::<Vec<_>>())
     }
 
-    /// Returns the steps that end the borrowing of so many nodes that use these pools.
-    pub fn end_borrowing(&self, family: Family, pools: &[String], nodes: usize) -> Vec<Step> {
-        let achieves = "gives each of these nodes a block for new pods, and avoids the extra \
-            route that each borrowed address needs";
-        self.add_pool(family, pools, nodes, achieves)
+    pub(crate) fn tunnels(&self) -> &WaitingTunnels<'a> {
+        &self.shortages.tunnels
     }
 
-    /// Returns the steps that add a pool like these with a block for so many nodes, unless the
-    /// diagnosis adds one that is sized for the pods as well.
-    pub(crate) fn add_pool(
-        &self,
-        family: Family,
-        like: &[String],
-        nodes: usize,
-        achieves: &str,
-    ) -> Vec<Step> {
+    /// Returns the steps that end the borrowing of so many nodes. They add a pool `like` those of the
+    /// nodes with a block for each, unless the diagnosis adds one that is sized for the pods as well.
+    pub fn end_borrowing(&self, family: Family, like: &[String], nodes: usize) -> Vec<Step> {
+        let achieves = "gives each of these nodes a block for new pods, and avoids the extra \
+            route that each borrowed address needs";
         let mut trial = self.shortages.trial.clone();
         let pool = NewPool::like(&trial, family, like);
         let known = self

@@ -24,6 +24,7 @@ mod screen;
 mod selectors;
 mod setups;
 mod tried_steps;
+mod tunnel_room;
 mod unwanted_family;
 mod users;
 mod withdrawn;

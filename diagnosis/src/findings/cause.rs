@@ -46,8 +46,8 @@ pub(super) enum Cause {
     StrictAffinityRequired,
     /// calico-node does not start, because a dead Node has the address of its own.
     NodeAddressTaken,
-    /// The index is that of the shortage that the pods of the node meet as well.
-    TunnelWithoutRoom(Family, Option<usize>),
+    /// Tunnels get no address; the index of their shortage, if that is known.
+    TunnelWithoutRoom(Option<usize>),
     TunnelMissing,
     /// A block has the address of a node, and no reservation can change that.
     NodeBlock,
@@ -169,9 +169,7 @@ impl Remedies<'_> {
             PoolUnusable => Cause::PoolUnusable,
             NodeWithoutRoom => Cause::Room(self.room().of_finding(finding)),
             StrictAffinityRequired => Cause::StrictAffinityRequired,
-            TunnelWithoutRoom => {
-                Cause::TunnelWithoutRoom(family(finding), self.room().of_finding(finding))
-            }
+            TunnelWithoutRoom => Cause::TunnelWithoutRoom(self.room().of_finding(finding)),
             ServiceGone => Cause::ServiceGone,
         }
     }

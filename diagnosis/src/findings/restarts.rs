@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use ipam::audit::AnyFinding;
-use ipam::pools::Family;
 use ipam_accounting::facts::{NodeId, OwnerClass, PodId};
 use ipam_inspect::adoption::Case;
 use ipam_objects::facts::TUNNELS;
@@ -39,7 +38,7 @@ impl Remedies<'_> {
         }
     }
 
-    fn restart_tunnels(&self, tunnels: &[(NodeId, Family)]) -> Vec<Step> {
+    fn restart_tunnels(&self, tunnels: &[(NodeId, IpAddr)]) -> Vec<Step> {
         let nodes = tunnels
             .iter()
             .map(|(node, _)| self.facts.cache.node_text(*node));
@@ -62,11 +61,9 @@ impl Remedies<'_> {
             for user in case.to_restart() {
                 match user.pod() {
                     Some(pod) => restart.pods.extend(cache.pod_id(&pod.namespace, &pod.name)),
-                    None => restart.tunnels.extend(
-                        cache
-                            .node_id(&user.node)
-                            .map(|node| (node, Family::of_ip(case.ip))),
-                    ),
+                    None => restart
+                        .tunnels
+                        .extend(cache.node_id(&user.node).map(|node| (node, case.ip))),
                 }
             }
         }
@@ -100,7 +97,7 @@ impl Remedies<'_> {
                 slots.any(|(_, _, slot)| slot.tunnel().is_some() && slot.node() == Some(node))
             };
             let others = cache.node_reporters(ip).iter().filter(|n| !tunnel_of(**n));
-            tunnels.extend(others.map(|node| (*node, Family::of_ip(ip))));
+            tunnels.extend(others.map(|node| (*node, ip)));
         }
         self.restart(Restart {
             pods,
@@ -138,7 +135,7 @@ impl Remedies<'_> {
                     removals.entry(name).or_default().push(
                         Step::run(text, changes::forget_tunnel(name, key)).after_checking(that),
                     );
-                    tunnels.push((node, Family::of_ip(ip)));
+                    tunnels.push((node, ip));
                 }
             }
         }

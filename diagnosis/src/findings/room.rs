@@ -5,16 +5,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ipam::audit::{AnyFinding, AnyFindingKind, FindingKind};
 use ipam::capacity::Survey;
-use ipam::pools::{Family, Use, enabled};
+use ipam::pools::Family;
 use ipam::selector::Labels;
 
 use super::Remedies;
 use crate::calico_node::restart_calico;
 use crate::naming::{NamedBy, Naming, namespaces_of};
-use crate::need::Need;
+use crate::need::{Need, Tight};
 use crate::placement::Host;
 use crate::room::Key;
-use crate::room_advice::{RoomAdvice, Tight};
+use crate::room_advice::RoomAdvice;
 use crate::trial::Trial;
 use crate::{Facts, Step};
 
@@ -38,11 +38,22 @@ struct Shortage<'a> {
 }
 
 impl<'a> RoomRemedies<'a> {
-    fn new(facts: &Facts<'a>, advice: &RoomAdvice<'_>, mut survey: Survey) -> Self {
+    fn new(
+        facts: &Facts<'a>,
+        advice: &RoomAdvice<'_>,
+        mut survey: Survey,
+        findings: impl IntoIterator<Item = &'a AnyFinding>,
+    ) -> Self {
         let mut shortages = BTreeMap::<Key, Shortage<'a>>::new();
-        for finding in facts.findings.unwrap_or_default() {
+        for finding in findings {
             let mut needs = failing_needs(facts, &mut survey, finding);
             needs.retain(|tight| tight.need.unusable.is_some() || tight.room.total() == 0);
+            let helps_tunnel = |pods: &Tight| advice.tunnels().can_use(finding, &pods.room.pools);
+            if let Some(tunnel) = advice.tunnels().get(finding)
+                && !needs.iter().any(helps_tunnel)
+            {
+                needs = vec![tunnel.clone()];
+            }
             if let Some(Tight { node, need, room }) = needs.first() {
                 let shortage = shortages
                     .entry(Key::of(facts, *node, need, room))
@@ -119,7 +130,7 @@ fn by_namespace<'a>(
         .collect()
 }
 
-/// Returns the requests of which a finding says that they fail.
+/// Returns the requests of pods that fail according to a finding, or may fail beside its tunnel.
 fn failing_needs(facts: &Facts<'_>, survey: &mut Survey, finding: &AnyFinding) -> Vec<Tight> {
     let Some(family) = finding.family else {
         return Vec::new();
@@ -159,14 +170,29 @@ impl<'a> Remedies<'a> {
     /// Returns the remedies for a lack of room, which are tried when the first is needed.
     pub(super) fn room(&self) -> &RoomRemedies<'a> {
         self.room
-            .get_or_init(|| match (self.advice(), self.facts.capacity) {
-                (Some(advice), Some(capacity)) => RoomRemedies::new(
-                    &self.facts,
-                    advice,
-                    capacity.survey(self.facts.observed_at()),
-                ),
-                _ => RoomRemedies::default(),
-            })
+            .get_or_init(|| self.plan_room(self.facts.findings.unwrap_or_default()))
+    }
+
+    /// Leaves out the remedies for pods without room, for which the diagnosis has its own problems.
+    pub(super) fn plan_room_only_for_tunnels(&mut self) {
+        let findings = self.facts.findings.unwrap_or_default().iter();
+        let of_tunnels: Vec<_> = findings
+            .filter(|f| f.kind.basic() == Some(FindingKind::TunnelWithoutRoom))
+            .collect();
+        let room = if of_tunnels.is_empty() {
+            RoomRemedies::default()
+        } else {
+            self.plan_room(of_tunnels)
+        };
+        self.room = room.into();
+    }
+
+    fn plan_room(&self, findings: impl IntoIterator<Item = &'a AnyFinding>) -> RoomRemedies<'a> {
+        let (Some(advice), Some(capacity)) = (self.advice(), self.facts.capacity) else {
+            return RoomRemedies::default();
+        };
+        let survey = capacity.survey(self.facts.observed_at());
+        RoomRemedies::new(&self.facts, advice, survey, findings)
     }
 
     pub(super) fn end_borrowing(&self, family: Family, findings: &[&AnyFinding]) -> Vec<Step> {
@@ -187,28 +213,13 @@ impl<'a> Remedies<'a> {
         advice.end_borrowing(family, &pools, findings.len())
     }
 
-    /// Returns the steps for tunnels without room. `shortage` is that of the pods of their nodes.
+    /// Returns the steps for the tunnels that meet a shortage.
     pub(super) fn make_room_for_tunnels(
         &self,
-        family: Family,
         shortage: Option<usize>,
         findings: &[&AnyFinding],
     ) -> Vec<Step> {
-        let mut steps = match (shortage, self.advice()) {
-            (Some(_), _) => self.room().steps(shortage),
-            (None, None) => Trial::ask_doctor(),
-            (None, Some(advice)) => {
-                let mut pools = enabled(self.facts.pools, family);
-                pools.retain(|p| p.pool.allows(Use::Tunnel));
-                let like: Vec<_> = pools.into_iter().map(|pool| pool.name).collect();
-                advice.add_pool(
-                    family,
-                    &like,
-                    findings.len(),
-                    "provides addresses for the tunnels",
-                )
-            }
-        };
+        let mut steps = self.room().steps(shortage);
         let nodes = findings.iter().map(|finding| finding.object.name.as_str());
         steps.extend(restart_calico(nodes, "assigns the node's tunnel address"));
         steps

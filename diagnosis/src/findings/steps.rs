@@ -84,8 +84,8 @@ impl Remedies<'_> {
                 Command::ipamctl("drain").value(pool),
             )],
             Cause::Room(shortage) => self.room().steps(*shortage),
-            Cause::TunnelWithoutRoom(family, shortage) => {
-                self.make_room_for_tunnels(*family, *shortage, findings)
+            Cause::TunnelWithoutRoom(shortage) => {
+                self.make_room_for_tunnels(*shortage, findings)
             }
             Cause::Borrowing(family) => self.end_borrowing(*family, findings),
             Cause::StrictAffinityRequired => self

@@ -5,14 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::IpAddr;
 
-use ipam::audit::{OtherIpam, TunnelPools};
+use ipam::audit::OtherIpam;
 use ipam::capacity::Survey;
 use ipam::pools::{Family, Use, enabled, pool_for};
-use ipam::selector::Labels;
 use ipam_accounting::Evidence as _;
 use ipam_accounting::facts::{Lookup, NodeId, OwnerClass, PodFacts, PodId};
 use ipam_accounting::launchers::LAUNCHER;
-use ipam_inspect::tunnel_pools;
 use ipam_objects::capabilities::checks_use_of_fixed_addresses;
 use ipam_objects::requests::{PodGroup, PodRequest};
 use ipam_objects::workloads::Workload;
@@ -20,10 +18,9 @@ use ipam_objects::workloads::Workload;
 use crate::cut_off::nodes_without_tunnel;
 use crate::message::{is_ipam_error, other_network};
 use crate::naming::Naming;
-use crate::need::{Need, usual_families};
+use crate::need::{Need, Tight, TunnelNeeds, usual_families};
 use crate::pending::waiting_pods;
 use crate::placement::Host;
-use crate::room_advice::Tight;
 use crate::trial::Trial;
 use crate::{Command, Facts, Requests, Step, runbooks};
 
@@ -122,7 +119,7 @@ pub(crate) struct Successors<'a> {
     waiting: BTreeMap<Owner<'a>, Vec<PodId>>,
     /// The addresses of nodes and Services that a pod would get if they were free.
     external: BTreeSet<IpAddr>,
-    modes: TunnelPools,
+    tunnels: TunnelNeeds,
     without_tunnel: BTreeSet<(NodeId, Family)>,
     /// Whether IPAM refuses a pod for which the copy has room, as when a file on its node names a deleted pool.
     is_copy_wrong: bool,
@@ -145,7 +142,7 @@ impl<'a> Successors<'a> {
                 }
             }
         }
-        let modes = tunnel_pools(facts.pools).unwrap_or_default();
+        let tunnels = TunnelNeeds::new(facts.pools);
         let mut all = Self {
             facts: *facts,
             requests,
@@ -155,8 +152,8 @@ impl<'a> Successors<'a> {
             replicas,
             waiting: BTreeMap::new(),
             external: trial.unreserved_external_addresses(),
-            without_tunnel: nodes_without_tunnel(facts, &modes),
-            modes,
+            without_tunnel: nodes_without_tunnel(facts, &tunnels.modes),
+            tunnels,
             is_copy_wrong: false,
         };
         for pod in waiting_pods(facts, requests) {
@@ -329,7 +326,7 @@ impl<'a> Successors<'a> {
             return false;
         };
         let is_cut_off = |family, pool: &String| {
-            self.without_tunnel.contains(&(node, family)) && self.modes.vxlan.contains(pool)
+            self.without_tunnel.contains(&(node, family)) && self.tunnels.modes.vxlan.contains(pool)
         };
         if let Some(PodRequest::Fixed(ips)) = self.request(pod) {
             return ips.iter().any(|ip| {
@@ -375,14 +372,17 @@ impl<'a> Successors<'a> {
         }))
     }
 
-    pub(super) fn tunnels_without_room(&self, tunnels: &[(NodeId, Family)]) -> Vec<Tight> {
-        let lack = |&(node, family): &(NodeId, Family)| {
-            let host = Host::of(self.facts.cache, node);
-            let room =
-                self.survey
-                    .borrow_mut()
-                    .node(&host.request(Use::Tunnel), family, host.labels);
-            let need = Need::new(self.facts.pools, family, Labels::new(), &[]);
+    /// Returns the needs of those tunnels that may get no address in place of their present one.
+    pub(super) fn tunnels_without_room(&self, tunnels: &[(NodeId, IpAddr)]) -> Vec<Tight> {
+        let cache = self.facts.cache;
+        let lack = |&(node, ip): &(NodeId, IpAddr)| {
+            let host = Host::of(cache, node);
+            let need = cache
+                .node_facts(node)
+                .and_then(|facts| facts.tunnels.iter().find(|reported| reported.ip == ip))
+                .and_then(|reported| self.tunnels.get(&host, reported.tunnel.into()))
+                .unwrap_or_else(|| Need::of_tunnel(Family::of_ip(ip), Vec::new()));
+            let room = need.room(&mut self.survey.borrow_mut(), &host);
             (room.total() < tunnels.len() as u128).then_some(Tight { node, need, room })
         };
         tunnels.iter().filter_map(lack).collect()

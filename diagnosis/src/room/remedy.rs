@@ -12,7 +12,7 @@ mod wording;
 
 use std::collections::BTreeSet;
 
-use ipam::pools::{Family, enabled, pool_for};
+use ipam::pools::{Family, Use, enabled, pool_for};
 
 use ipam_objects::text::one_line;
 use ipnet::IpNet;
@@ -359,9 +359,14 @@ impl<'a> Planner<'a> {
             };
         }
         let queue = self.own.shortage.queue(None, &[]);
-        if outcome == Outcome::best(&queue)
-            && has_room_in_other_family(self.facts, &draft.trial, &queue)
-        {
+        let is_best = outcome == Outcome::best(&queue);
+        let is_of_tunnels = queue
+            .keys()
+            .flat_map(|pods| &pods.needs)
+            .all(|need| need.purpose == Use::Tunnel);
+        if is_best && is_of_tunnels {
+            Achievement::ServesTunnels
+        } else if is_best && has_room_in_other_family(self.facts, &draft.trial, &queue) {
             Achievement::MakesRoom
         } else if is_last {
             Achievement::NotEnough

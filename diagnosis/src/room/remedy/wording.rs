@@ -18,6 +18,8 @@ pub(crate) enum Achievement {
     },
     /// The next pods get addresses.
     MakesRoom,
+    /// The tunnels get addresses.
+    ServesTunnels,
     /// The measure helps only together with the next measure.
     PreparesNext,
     NotEnough,
@@ -39,6 +41,7 @@ impl Achievement {
                 }
             }
             Self::MakesRoom => format!("{makes} addresses available for new pods"),
+            Self::ServesTunnels => format!("{makes} addresses available for the tunnels"),
             Self::PreparesNext => "is required for the next step".into(),
             Self::NotEnough => "is not enough on its own".into(),
         }

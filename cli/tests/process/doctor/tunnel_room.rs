@@ -1,0 +1,72 @@
+//! A tunnel needs room in the pools of its own encapsulation, whatever room the pods have.
+
+use ipam_tests::lab::cluster::Cluster;
+use serde_json::json;
+
+use crate::support::cluster::printed;
+use crate::support::diagnosed::Diagnosed;
+use crate::support::simulated::{pool_of, with_pool_at};
+use crate::support::wording::wording;
+
+const TUNNEL: &str = "projectcalico.org/IPv4VXLANTunnelAddr";
+const RESTART: &str = "spec.nodeName=a";
+
+/// Returns a VXLAN pool of one block, behind such a pool without encapsulation.
+fn mixed() -> Cluster {
+    Cluster::new("v3.32.1")
+        .pool("plain", "10.0.0.0/29")
+        .pool("vxlan", "10.1.0.0/29")
+        .spec(json!({"vxlanMode": "Always", "ipipMode": "Never"}))
+        .node("a")
+}
+
+#[test]
+fn the_pool_for_a_waiting_tunnel_has_its_encapsulation() {
+    let wording = wording!();
+    for pods in [1, 8] {
+        let cluster = mixed()
+            .used("10.0.0.0/29", "a", pods)
+            .used("10.1.0.0/29", "a", 8);
+        let found = Diagnosed::of(&cluster, &[]);
+        assert_eq!(found.needed()[0], "tunnel-without-room");
+        let pool = pool_of(&cluster, &found, "10.4.0.0");
+        assert_eq!(pool["spec"]["vxlanMode"], "Always");
+        found.worded(&wording);
+        let followed = with_pool_at(cluster, &found, "10.4.0.0");
+        Diagnosed::of(&followed, &[]).needs(&[]);
+    }
+    Diagnosed::of(&mixed().used("10.1.0.0/29", "a", 7), &[]).needs(&[]);
+}
+
+#[test]
+fn a_waiting_tunnel_gets_only_the_leaks_of_its_own_pools() {
+    for (leaking, full, first) in [
+        ("10.1.0.0/29", "10.0.0.0/29", "ipamctl release"),
+        (
+            "10.0.0.0/29",
+            "10.1.0.0/29",
+            "ipamctl simulate --add-pool vxlan-2=",
+        ),
+    ] {
+        let cluster = mixed().leaking(leaking, "a", 4).used(full, "a", 8);
+        Diagnosed::of(&cluster, &[]).suggests(&[first, RESTART]);
+    }
+}
+
+#[test]
+fn a_tunnel_gives_up_a_shared_address_only_if_its_pools_have_another() {
+    let wording = wording!();
+    let sharing = |pods| {
+        mixed()
+            .annotated(TUNNEL, "10.1.0.0")
+            .used("10.1.0.0/29", "a", pods)
+    };
+    let full = sharing(8);
+    printed(&full, "doctor")
+        .never_suggests(&[RESTART])
+        .worded(&wording);
+    let found = Diagnosed::of(&full, &[]);
+    for cluster in [with_pool_at(full, &found, "10.4.0.0"), sharing(7)] {
+        Diagnosed::of(&cluster, &[]).suggests(&[RESTART]);
+    }
+}
