@@ -18,7 +18,7 @@ use ipam_accounting::plural::quantity;
 use ipam_inspect::named_pools::{NamedPools, PoolUsers, cidrs_of_pools};
 use ipnet::IpNet;
 
-use self::remedy::{DesertedBlocks, Plan};
+use self::remedy::{Claimants, DesertedBlocks, Plan};
 use crate::calico_node::restart_calico;
 use crate::naming::{NamedBy, Naming};
 use crate::need::{Need, PodNeeds, index_of, is_configured};
@@ -44,6 +44,8 @@ pub(crate) struct Shortages<'a> {
     /// The cluster as it is, from which each remedy starts.
     pub trial: Trial<'a>,
     deserted: OnceCell<DesertedBlocks>,
+    /// Counted for the first plan, when all waiting pods are known.
+    claimants: OnceCell<Claimants>,
     pub all: BTreeMap<Key, Shortage>,
     pub tunnels: WaitingTunnels<'a>,
     /// By the names of the pools.
@@ -63,6 +65,7 @@ impl<'a> Shortages<'a> {
             survey,
             trial: Trial::new(facts)?,
             deserted: OnceCell::new(),
+            claimants: OnceCell::new(),
             all: BTreeMap::new(),
             usages: BTreeMap::new(),
             low: Vec::new(),
@@ -360,7 +363,15 @@ impl<'a> Shortages<'a> {
         let deserted = self
             .deserted
             .get_or_init(|| DesertedBlocks::new(&self.facts, forecast));
-        remedy::plan(&self.facts, forecast, &self.trial, deserted, side)
+        let claimants = self.claimants.get_or_init(|| Claimants::new(self));
+        remedy::plan(
+            &self.facts,
+            forecast,
+            &self.trial,
+            deserted,
+            claimants,
+            side,
+        )
     }
 
     /// Returns the steps that [`Self::problems`] has for a shortage.

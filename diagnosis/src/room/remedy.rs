@@ -3,6 +3,7 @@
 //! A pod starts only with an address of each family, so the remedy also ends the shortages that the
 //! same pods meet in the other family.
 
+mod claimants;
 mod fixed;
 mod growth;
 mod known;
@@ -26,6 +27,7 @@ use super::{Key, Lack, Shortage};
 use crate::trial::{Change, Setting, Trial};
 use crate::{Facts, Forecast, Step, teardown};
 
+pub(super) use self::claimants::Claimants;
 pub(crate) use self::fixed::require_strict_affinity;
 pub(crate) use self::growth::Growth;
 pub(super) use self::unused::DesertedBlocks;
@@ -92,9 +94,10 @@ pub(super) fn plan<'a>(
     forecast: &'a Forecast<'a>,
     trial: &Trial<'a>,
     deserted: &'a DesertedBlocks,
+    claimants: &'a Claimants,
     own: Side<'a>,
 ) -> Plan {
-    let draft = Draft::new(trial.clone());
+    let draft = Draft::new(trial.clone(), claimants);
     if let Some(steps) = fixed::for_refusal(facts, &draft, own) {
         return Plan {
             steps,

@@ -49,6 +49,10 @@ impl<'a> WaitingTunnels<'a> {
         Self(keys.into_iter().filter_map(with_tunnel).collect())
     }
 
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Tight> {
+        self.0.values()
+    }
+
     /// Returns the tunnel that a finding is about.
     pub(crate) fn get<'s>(&'s self, finding: &'s AnyFinding) -> Option<&'s Tight> {
         self.0.get(&key_of(finding)?)

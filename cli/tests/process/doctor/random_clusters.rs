@@ -237,6 +237,8 @@ fn following_doctor_harms_no_rare_cluster() {
         1140, 3804,
         // A pod that is restarted for one address has that of a node as its other.
         2480,
+        // The waiting pods of another problem claim the blocks of a new pool first.
+        1375, 2375, 2463, 3573,
     ];
     let failures = failures(&seeds.map(Run::of));
     assert!(failures.is_empty(), "\n{}", failures.join("\n"));

@@ -7,7 +7,7 @@ use ipam::pools::{Family, PoolState};
 use ipam_accounting::plural::quantity;
 use ipnet::IpNet;
 
-use super::{Growth, Side};
+use super::{Claimants, Growth, Side};
 use crate::room::Lack;
 use crate::room::outcome::Outcome;
 use crate::trial::{Change, NewPool, Refusal, Setting, Trial};
@@ -49,6 +49,7 @@ pub(super) struct Draft<'a> {
     pub with_further_pool: BTreeSet<Family>,
     /// The pools that were added to each list of named pools.
     also_named: Vec<IpNet>,
+    claimants: &'a Claimants,
 }
 
 /// A measure that has passed its trial.
@@ -95,12 +96,13 @@ impl Stage<'_> {
 }
 
 impl<'a> Draft<'a> {
-    pub(super) fn new(trial: Trial<'a>) -> Self {
+    pub(super) fn new(trial: Trial<'a>, claimants: &'a Claimants) -> Self {
         Self {
             trial,
             has_released: false,
             with_further_pool: BTreeSet::new(),
             also_named: Vec::new(),
+            claimants,
         }
     }
 
@@ -182,13 +184,18 @@ impl<'a> Draft<'a> {
         all
     }
 
-    /// Returns a pool with room for the waiting pods, a block for each node, and a quarter more
+    /// Returns a pool with room for all its [`Claimants`], a block for each node, and a quarter more
     /// addresses if the present ones are nearly used up.
     pub(super) fn new_pool(&self, facts: &Facts<'_>, side: Side<'_>) -> NewPool {
         let Side { key, shortage } = side;
         let mut by_node = BTreeMap::<_, usize>::new();
         for (pods, count) in &shortage.needs {
             *by_node.entry(pods.node).or_default() += count;
+        }
+        let claimants = self.claimants.of_copy(key.family, key.pools.first());
+        for (node, all) in claimants.into_iter().flatten() {
+            let pods = by_node.entry(*node).or_default();
+            *pods = (*pods).max(*all);
         }
         let for_growth = if shortage.usage.is_nearly_full() {
             shortage.usage.usable / 4 + shortage.pods.len() as u128
