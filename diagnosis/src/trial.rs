@@ -206,18 +206,31 @@ impl<'a> Trial<'a> {
         Ok(steps)
     }
 
-    fn protect(&mut self, mut users: BTreeMap<IpAddr, User>) -> Result<Vec<Step>, Refusal> {
-        let all = users.len();
-        users.retain(|_, user| !matches!(user.protection, Protection::Adoption(_)));
+    fn protect(&mut self, users: BTreeMap<IpAddr, User>) -> Result<Vec<Step>, Refusal> {
         let mut steps = Vec::new();
-        if users.len() < all {
-            let cost = self.cost_of_adoption();
-            steps = self.record_despite(Change::Adopt, cost.as_ref());
-        }
-        if !users.is_empty() {
-            steps.extend(self.take(Change::reserve("in-use", users.into_keys()))?);
+        for change in protective_changes(users) {
+            if matches!(change, Change::Adopt) {
+                let cost = self.cost_of_adoption();
+                steps.extend(self.record_despite(change, cost.as_ref()));
+            } else {
+                steps.extend(self.take(change)?);
+            }
         }
         Ok(steps)
+    }
+
+    /// Returns the cluster after the protection with which [`creation_steps`] begin while pods wait.
+    pub(crate) fn protected(&self) -> Self {
+        let protection = self.subject.protection.get_or_init(|| {
+            let unchanged = Self {
+                subject: self.subject.clone(),
+                changes: Vec::new(),
+            };
+            protective_changes(unchanged.to_protect())
+        });
+        let mut after = self.clone();
+        after.changes.extend_from_slice(protection);
+        after
     }
 
     /// Keeps a new pod from getting any address that is in use; `None` if no steps achieve that.
@@ -236,8 +249,8 @@ impl<'a> Trial<'a> {
         self.protect_unallocated()
     }
 
-    /// Protects the addresses that are in use without an allocation; `None` if no steps achieve that.
-    fn protect_unallocated(&mut self) -> Option<Vec<Step>> {
+    /// Returns the addresses that need an adoption or a reservation before pods start.
+    fn to_protect(&self) -> BTreeMap<IpAddr, User> {
         let mut users = self.endangered();
         // The status of a pod that waits for a new sandbox still has the address of its last one.
         let cache = self.facts().cache;
@@ -252,6 +265,12 @@ impl<'a> Trial<'a> {
                 || !cache.node_reporters(*ip).is_empty()
                 || cache.reporters(*ip).any(|pod| !waiting.contains(&pod))
         });
+        users
+    }
+
+    /// Protects the addresses that are in use without an allocation; `None` if no steps achieve that.
+    fn protect_unallocated(&mut self) -> Option<Vec<Step>> {
+        let users = self.to_protect();
         let to_reserve = users
             .values()
             .filter(|user| !matches!(user.protection, Protection::Adoption(_)));
@@ -288,6 +307,20 @@ impl<'a> Trial<'a> {
         let purpose = format!("is needed first, because otherwise the next step {harm}");
         Some(Step::achieving(steps, &purpose))
     }
+}
+
+/// Returns the adoption of those addresses that can be adopted, and the reservation of the others.
+fn protective_changes(mut users: BTreeMap<IpAddr, User>) -> Vec<Change> {
+    let all = users.len();
+    users.retain(|_, user| !matches!(user.protection, Protection::Adoption(_)));
+    let mut changes = Vec::new();
+    if users.len() < all {
+        changes.push(Change::Adopt);
+    }
+    if !users.is_empty() {
+        changes.push(Change::reserve("in-use", users.into_keys()));
+    }
+    changes
 }
 
 /// Returns whether steps before a change can protect the addresses that it would make assignable.

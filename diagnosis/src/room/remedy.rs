@@ -349,13 +349,14 @@ impl<'a> Planner<'a> {
         let Some(before) = self.started else {
             return Achievement::RestoresPool;
         };
+        let waiting = self.own.shortage.pods.len();
+        let mut draft = draft.clone();
+        if waiting > 0 && draft.trial.new_pools().next().is_some() {
+            draft.trial = draft.trial.protected();
+        }
         let outcome = draft.outcome(self.facts, self.own, None);
         self.started = Some(outcome.started);
-        let waiting = self.own.shortage.pods.len();
         if waiting > 0 && outcome.started > before {
-            if self.counts_on_used_addresses(draft, outcome) {
-                return Achievement::NotEnough;
-            }
             return Achievement::StartsPods {
                 started: outcome.started,
                 waiting,
@@ -376,22 +377,6 @@ impl<'a> Planner<'a> {
         } else {
             Achievement::PreparesNext
         }
-    }
-
-    /// Returns whether fewer pods start once the addresses in use are protected, as they are by the
-    /// steps that create a pool.
-    fn counts_on_used_addresses(&self, draft: &Draft<'_>, outcome: Outcome) -> bool {
-        if draft.trial.new_pools().next().is_none() {
-            return false;
-        }
-        let protections = draft.trial.protections();
-        if protections.is_empty() {
-            return false;
-        }
-        let protected = protections
-            .into_iter()
-            .fold(draft.clone(), |draft, change| draft.after(change));
-        protected.outcome(self.facts, self.own, None).started < outcome.started
     }
 
     /// Warns of the addresses that a deleted or disabled pool would hand out again.

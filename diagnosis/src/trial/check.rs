@@ -1,5 +1,6 @@
 //! The checks that a change must pass.
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::IpAddr;
@@ -11,7 +12,7 @@ use ipam_accounting::facts::NodeId;
 use ipam_accounting::set::overlap;
 use ipnet::IpNet;
 
-use super::users::{Protection, User};
+use super::users::User;
 use super::{Change, Setting, Trial};
 use crate::Affected;
 use crate::facts::cidrs_of;
@@ -347,7 +348,7 @@ impl Trial<'_> {
         if self.facts().scope.of_cluster().is_some() {
             return BTreeMap::new();
         }
-        let copy = self.copy();
+        let copy = LazyCell::new(|| self.copy());
         self.subject
             .users_in(&self.pools_of_pods())
             .into_iter()
@@ -415,29 +416,6 @@ impl Trial<'_> {
         let mut users = self.subject.users_in(&cidrs_of(open));
         users.retain(|_, user| !user.can_be_protected());
         self.unreserved(users.into_keys()).collect()
-    }
-
-    /// Returns the unchecked changes that protect the addresses of pods and tunnels that have no
-    /// allocation.
-    pub(crate) fn protections(&self) -> Vec<Change> {
-        let users = self.subject.users();
-        if !users.values().any(User::can_be_protected) {
-            return Vec::new();
-        }
-        let (adopted, reserved): (Vec<_>, Vec<_>) = self
-            .endangered()
-            .into_iter()
-            .filter(|(_, user)| user.can_be_protected())
-            .partition(|(_, user)| matches!(user.protection, Protection::Adoption(_)));
-        let mut changes = Vec::new();
-        if !adopted.is_empty() {
-            changes.push(Change::Adopt);
-        }
-        if !reserved.is_empty() {
-            let ips = reserved.into_iter().map(|(ip, _)| ip);
-            changes.push(Change::reserve("in-use", ips));
-        }
-        changes
     }
 
     /// Returns whether a pod, a tunnel, a node or a Service uses an address in these ranges.

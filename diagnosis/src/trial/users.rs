@@ -16,6 +16,7 @@ use ipam_inspect::adoption::{Unadoptable, UserKind, case_in_any_pool};
 use ipam_objects::requests::{PodRequest, RequestAnnotations};
 use ipnet::IpNet;
 
+use super::Change;
 use crate::Facts;
 use crate::naming::Naming;
 use crate::need::{Need, index_of, usual_families};
@@ -53,6 +54,8 @@ impl User {
 pub(super) struct Subject<'a> {
     pub facts: Facts<'a>,
     pub capacity: &'a Capacity,
+    /// The changes that protect the addresses in use. Each shortage may ask for them.
+    pub protection: OnceCell<Vec<Change>>,
     users: OnceCell<BTreeMap<IpAddr, User>>,
     needs: OnceCell<BTreeMap<Need, BTreeSet<NodeId>>>,
     tunnels: OnceCell<BTreeSet<(NodeId, Family)>>,
@@ -63,6 +66,7 @@ impl<'a> Subject<'a> {
         Self {
             facts,
             capacity,
+            protection: OnceCell::new(),
             users: OnceCell::new(),
             needs: OnceCell::new(),
             tunnels: OnceCell::new(),

@@ -232,7 +232,7 @@ fn following_doctor_harms_no_rare_cluster() {
         // `release --all-leaked` also frees a node's address in a pool that a later step enables.
         403,
         // The protection before a new pool takes room from the pods that the pool is to start.
-        593, 814,
+        593, 814, 1163,
         // A copy of the full pool of the pods allows no tunnels, or has no encapsulation.
         1140, 3804,
         // A pod that is restarted for one address has that of a node as its other.
