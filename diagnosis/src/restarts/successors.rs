@@ -88,6 +88,7 @@ impl Obstacle {
 /// Why a workload must not be rolled out. Each variant has the name of the pod concerned.
 pub(crate) enum RolloutHarm<'a> {
     FreesSharedAddress(&'a str),
+    FreesExternalAddress(&'a str),
     NoAddressForReplacement(&'a str),
 }
 
@@ -97,6 +98,10 @@ impl fmt::Display for RolloutHarm<'_> {
             Self::FreesSharedAddress(pod) => write!(
                 f,
                 "deleting pod {pod} would free an address that another pod or tunnel also uses"
+            ),
+            Self::FreesExternalAddress(pod) => write!(
+                f,
+                "deleting pod {pod} would free the address of a node or Service"
             ),
             Self::NoAddressForReplacement(pod) => {
                 write!(f, "the replacement for pod {pod} would not get an address")
@@ -234,6 +239,11 @@ impl<'a> Successors<'a> {
         })
     }
 
+    fn has_external_address(&self, pod: PodId) -> bool {
+        self.facts_of(pod)
+            .is_some_and(|facts| facts.ips.iter().any(|ip| self.external.contains(ip)))
+    }
+
     /// Returns whether a pod is known to have no controller. A dump without any has left them out.
     pub(super) fn is_bare(&self, pod: PodId) -> bool {
         !self.replicas.is_empty()
@@ -253,6 +263,9 @@ impl<'a> Successors<'a> {
             let (_, name) = self.facts.cache.pod_name(pod);
             if self.owns_shared_address(pod) {
                 return Some(RolloutHarm::FreesSharedAddress(name));
+            }
+            if self.has_external_address(pod) {
+                return Some(RolloutHarm::FreesExternalAddress(name));
             }
             let is_running = !self.facts_of(pod)?.ips.is_empty() && !self.is_on_unready_node(pod);
             (is_running && !placed.contains(name) && self.lack(pod, 1).is_some())
@@ -285,9 +298,7 @@ impl<'a> Successors<'a> {
             }
             _ if awaited.iter().any(|pod| self.is_on_unready_node(*pod)) => Obstacle::NodeNotReady,
             _ if self.owns_shared_address(pod) => Obstacle::OwnsSharedAddress,
-            _ if facts.ips.iter().any(|ip| self.external.contains(ip)) => {
-                Obstacle::OwnsExternalAddress
-            }
+            _ if self.has_external_address(pod) => Obstacle::OwnsExternalAddress,
             _ if self.may_lack_tunnel(pod) => Obstacle::NoTunnelPool,
             _ if self.is_copy_wrong || waiting.any(|other| *other != pod) => Obstacle::NewPodsWait,
             _ => return None,

@@ -410,9 +410,18 @@ impl Trial<'_> {
         self.subject.users().keys().copied()
     }
 
-    /// Returns the addresses of nodes and Services that lie in an enabled pool, and are not reserved.
+    /// Returns the addresses of nodes and Services that stay unreserved in an enabled pool.
     pub(crate) fn unreserved_external_addresses(&self) -> BTreeSet<IpAddr> {
-        let open = self.facts().pools.iter().filter(|row| !row.value.disabled);
+        let disables = |name: &String| {
+            self.changes
+                .iter()
+                .any(|change| matches!(change, Change::Disable { pool, .. } if pool == name))
+        };
+        let facts = self.facts();
+        let open = facts
+            .pools
+            .iter()
+            .filter(|row| !row.value.disabled && !facts.is_retired(row) && !disables(&row.key));
         let mut users = self.subject.users_in(&cidrs_of(open));
         users.retain(|_, user| !user.can_be_protected());
         self.unreserved(users.into_keys()).collect()

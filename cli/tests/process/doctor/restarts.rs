@@ -90,6 +90,42 @@ fn a_drain_tries_the_replicas_outside_its_pool_too() {
 }
 
 #[test]
+fn a_drain_frees_the_address_of_a_node_or_service_only_where_no_pod_gets_it() {
+    let wording = wording!();
+    let cluster = of_database(replaced("10.1.0.0/24").pool("old", "10.0.0.0/24").used(
+        "10.1.0.0/29",
+        "a",
+        1,
+    ));
+    let users_of = |ip: &str| {
+        let address = format!("{ip}/32");
+        [
+            cluster.clone().service("dns", ip),
+            cluster
+                .clone()
+                .node("b")
+                .annotated("projectcalico.org/IPv4Address", &address),
+        ]
+    };
+    let drain = "drain old --skip-templates";
+    let rollout = ["rollout restart statefulset/db"];
+    for outside in users_of("10.1.0.0") {
+        printed(&outside, drain)
+            .never_suggests(&rollout)
+            .mentions(&["p-10.1.0.0"])
+            .worded(&wording);
+        printed(&outside.reserve("10.1.0.0/32"), drain).suggests(&rollout);
+    }
+    for mut inside in users_of("10.0.0.0") {
+        printed(&inside, drain).suggests(&rollout);
+        let old = inside.0.iter_mut().find(|o| o["metadata"]["name"] == "old");
+        old.expect("a pool")["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
+        let recent = json!({"spec": {"calicoVersion": "v3.32.1"}});
+        printed(&inside.change("ClusterInformation", recent), drain).suggests(&rollout);
+    }
+}
+
+#[test]
 fn no_pod_is_ended_while_new_ones_fail() {
     let wording = wording!();
     let event = json!({"metadata": {"namespace": "ns"}, "reason": "FailedCreatePodSandBox",
