@@ -3,11 +3,12 @@
 //! Under BGP, a node blackholes the range of each of its affinities that is not `pending`. That harms
 //! nobody until a pod of another node gets an address there.
 
-use ipam::Owner;
 use ipam::audit::{FindingKind, SubjectRow};
 use ipam::pools::enabled;
+use ipam::{BlockCidr, Owner};
 use ipam_accounting::inventory::RowState;
-use ipam_inspect::empty_blocks::{Kept, affinities_without_block, obstacle_of_affinity};
+use ipam_inspect::adoption::is_lost_in_use;
+use ipam_inspect::empty_blocks::affinities_without_block;
 use ipam_inspect::tunnel_pools;
 use ipnet::IpNet;
 
@@ -26,9 +27,7 @@ pub(crate) fn condition_of_replacement(facts: &Facts<'_>) -> Option<String> {
         .map(|pool| pool.cidr)
         .collect();
     // The affinity of a lost block is right again once the block is adopted.
-    let is_lost = |cidr: IpNet| {
-        cache.block_of(cidr).is_none() && obstacle_of_affinity(cache, cidr) == Some(Kept::Reported)
-    };
+    let is_lost = |cidr| BlockCidr::new(cidr).is_ok_and(|cidr| is_lost_in_use(cache, cidr));
     let has_stale = cache
         .live_nodes()
         .flat_map(|node| affinities_without_block(cache, node))
