@@ -21,7 +21,7 @@ use crate::placement::{FAMILIES, Host};
 pub struct Need {
     /// The family.
     pub family: Family,
-    pub(crate) purpose: Use,
+    purpose: Use,
     /// Labels of its namespace.
     pub(crate) namespace: Labels,
     /// The pools that it names; none if one of the names is wrong.
@@ -135,6 +135,10 @@ impl Need {
             }
         }
         needs
+    }
+
+    pub(crate) fn is_of_tunnel(&self) -> bool {
+        self.purpose == Use::Tunnel
     }
 
     /// Returns the entry that is no pool of the family, and ends the request before IPAM is asked.

@@ -44,8 +44,6 @@ pub(crate) struct Shortages<'a> {
     /// The cluster as it is, from which each remedy starts.
     pub trial: Trial<'a>,
     deserted: OnceCell<DesertedBlocks>,
-    /// Counted for the first plan, when all waiting pods are known.
-    claimants: OnceCell<Claimants>,
     pub all: BTreeMap<Key, Shortage>,
     pub tunnels: WaitingTunnels<'a>,
     /// By the names of the pools.
@@ -65,7 +63,6 @@ impl<'a> Shortages<'a> {
             survey,
             trial: Trial::new(facts)?,
             deserted: OnceCell::new(),
-            claimants: OnceCell::new(),
             all: BTreeMap::new(),
             usages: BTreeMap::new(),
             low: Vec::new(),
@@ -349,21 +346,24 @@ impl<'a> Shortages<'a> {
     }
 
     fn is_tunnel_of(&self, key: &Key, shortage: &Shortage, finding: &AnyFinding) -> bool {
-        let node = || self.facts.cache.node_id(&finding.object.name);
-        self.tunnels.can_use(finding, &key.pools)
+        let node = self.facts.cache.node_id(&finding.object.name);
+        node.is_some_and(|node| shortage.full_nodes.contains(&node))
             && shortage
                 .needs
                 .keys()
                 .next()
                 .is_some_and(|pods| pods.needs.iter().all(|need| need.named.is_empty()))
-            && node().is_some_and(|node| shortage.full_nodes.contains(&node))
+            && self.tunnels.can_use(finding, &key.pools)
     }
 
     pub(crate) fn plan(&self, forecast: &Forecast<'_>, side: Side<'_>) -> Plan {
         let deserted = self
             .deserted
             .get_or_init(|| DesertedBlocks::new(&self.facts, forecast));
-        let claimants = self.claimants.get_or_init(|| Claimants::new(self));
+        let claimants = Claimants {
+            shortages: &self.all,
+            tunnels: &self.tunnels,
+        };
         remedy::plan(
             &self.facts,
             forecast,

@@ -107,13 +107,15 @@ impl<'a> RoomAdvice<'a> {
             let mut namings = all.iter().filter_map(|tight| tight.need.naming.as_ref());
             namings.all(|naming| known.namings.has(naming))
         };
-        if known.is_some_and(is_named_alike) {
+        let has_pods = all.iter().any(|tight| !tight.need.is_of_tunnel());
+        if has_pods && known.is_some_and(is_named_alike) {
             return self.steps_of(&key);
         }
         let mut shortage = Shortage::new(first.room.clone(), key.usage(facts));
         for Tight { node, need, room } in all {
             shortage.note_room(room);
-            shortage.add(key.family, *node, std::slice::from_ref(need), 0, None);
+            let waiting = usize::from(need.is_of_tunnel());
+            shortage.add(key.family, *node, std::slice::from_ref(need), waiting, None);
             shortage.full_nodes.insert(*node);
         }
         let to_fill = first.room.total().min(MAX_PODS) as usize;

@@ -219,6 +219,9 @@ impl<'a> Remedies<'a> {
         shortage: Option<usize>,
         findings: &[&AnyFinding],
     ) -> Vec<Step> {
+        if shortage.is_none() {
+            return Trial::ask_doctor();
+        }
         let mut steps = self.room().steps(shortage);
         let nodes = findings.iter().map(|finding| finding.object.name.as_str());
         steps.extend(restart_calico(nodes, "assigns the node's tunnel address"));

@@ -39,9 +39,9 @@ impl Outcome {
         // calico-node asks again by itself, so its tunnel takes the first address that becomes free.
         let mut tunnels = BTreeMap::new();
         for PodNeeds { node, needs } in queue.keys() {
-            let waiting = needs
-                .iter()
-                .filter(|need| trial.has_waiting_tunnel(*node, need.family));
+            let waiting = needs.iter().filter(|need| {
+                !need.is_of_tunnel() && trial.has_waiting_tunnel(*node, need.family)
+            });
             tunnels.extend(waiting.map(|need| ((*node, need.family), need)));
         }
         if !tunnels.is_empty() || queue.values().any(|count| *count > 0) {

@@ -13,7 +13,7 @@ mod wording;
 
 use std::collections::BTreeSet;
 
-use ipam::pools::{Family, Use, enabled, pool_for};
+use ipam::pools::{Family, enabled, pool_for};
 
 use ipam_objects::text::one_line;
 use ipnet::IpNet;
@@ -94,7 +94,7 @@ pub(super) fn plan<'a>(
     forecast: &'a Forecast<'a>,
     trial: &Trial<'a>,
     deserted: &'a DesertedBlocks,
-    claimants: &'a Claimants,
+    claimants: Claimants<'a>,
     own: Side<'a>,
 ) -> Plan {
     let draft = Draft::new(trial.clone(), claimants);
@@ -367,7 +367,7 @@ impl<'a> Planner<'a> {
         let is_of_tunnels = queue
             .keys()
             .flat_map(|pods| &pods.needs)
-            .all(|need| need.purpose == Use::Tunnel);
+            .all(|need| need.is_of_tunnel());
         if is_best && is_of_tunnels {
             Achievement::ServesTunnels
         } else if is_best && has_room_in_other_family(self.facts, &draft.trial, &queue) {

@@ -1,40 +1,38 @@
 //! The tunnels that wait for an address, and the pools in which they lack room.
 
-use std::collections::BTreeMap;
+use std::cell::LazyCell;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ipam::audit::{AnyFinding, FindingKind};
 use ipam::capacity::Survey;
-use ipam::pools::Family;
 use ipam_accounting::facts::TUNNEL_TYPES;
 
 use crate::Facts;
 use crate::need::{Tight, TunnelNeeds};
 use crate::placement::Host;
 
-/// The first tunnel without room, by the name of its node and its family.
-#[derive(Default)]
-pub(crate) struct WaitingTunnels<'a>(BTreeMap<(&'a str, Family), Tight>);
-
-fn key_of(finding: &AnyFinding) -> Option<(&str, Family)> {
-    if finding.kind.basic() != Some(FindingKind::TunnelWithoutRoom) {
-        return None;
-    }
-    Some((&finding.object.name, finding.family?))
-}
+/// The tunnel of each finding `tunnel-without-room`.
+pub(crate) struct WaitingTunnels<'a>(BTreeMap<&'a AnyFinding, Tight>);
 
 impl<'a> WaitingTunnels<'a> {
     pub(super) fn new(facts: &Facts<'a>, survey: &mut Survey) -> Self {
-        let findings = facts.findings.unwrap_or_default();
-        let keys: Vec<_> = findings.iter().filter_map(key_of).collect();
-        if keys.is_empty() {
-            return Self::default();
+        let cache = facts.cache;
+        let mut by_node = BTreeMap::<_, Vec<_>>::new();
+        for finding in facts.findings.unwrap_or_default() {
+            if finding.kind.basic() == Some(FindingKind::TunnelWithoutRoom)
+                && let Some(key) = cache.node_id(&finding.object.name).zip(finding.family)
+            {
+                by_node.entry(key).or_default().push(finding);
+            }
         }
-        let needs = TunnelNeeds::new(facts.pools);
-        let with_tunnel = |(name, family)| {
-            let node = facts.cache.node_id(name)?;
-            let reported = &facts.cache.node_facts(node)?.tunnels;
-            let host = Host::of(facts.cache, node);
-            let tight = (0..TUNNEL_TYPES.len())
+        let needs = LazyCell::new(|| TunnelNeeds::new(facts.pools));
+        let mut all = BTreeMap::new();
+        for ((node, family), findings) in by_node {
+            let Some(reported) = cache.node_facts(node).map(|facts| &facts.tunnels) else {
+                continue;
+            };
+            let host = Host::of(cache, node);
+            let waiting = (0..TUNNEL_TYPES.len())
                 .filter(|tunnel| reported.iter().all(|t| usize::from(t.tunnel) != *tunnel))
                 .filter_map(|tunnel| needs.get(&host, tunnel))
                 .filter(|need| need.family == family)
@@ -43,10 +41,11 @@ impl<'a> WaitingTunnels<'a> {
                     room: need.room(survey, &host),
                     need,
                 })
-                .find(|tight| tight.room.total() == 0)?;
-            Some(((name, family), tight))
-        };
-        Self(keys.into_iter().filter_map(with_tunnel).collect())
+                .filter(|tight| tight.room.total() == 0);
+            // The audit reports the tunnels of a node in the same order.
+            all.extend(findings.into_iter().zip(waiting));
+        }
+        Self(all)
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &Tight> {
@@ -54,15 +53,16 @@ impl<'a> WaitingTunnels<'a> {
     }
 
     /// Returns the tunnel that a finding is about.
-    pub(crate) fn get<'s>(&'s self, finding: &'s AnyFinding) -> Option<&'s Tight> {
-        self.0.get(&key_of(finding)?)
+    pub(crate) fn get(&self, finding: &AnyFinding) -> Option<&Tight> {
+        self.0.get(finding)
     }
 
     /// Returns whether the tunnel of a finding can use each of these pools, so that whatever makes
     /// room in them also helps the tunnel.
     pub(crate) fn can_use(&self, finding: &AnyFinding, pools: &[String]) -> bool {
         self.get(finding).is_some_and(|tunnel| {
-            !pools.is_empty() && pools.iter().all(|pool| tunnel.room.pools.contains(pool))
+            let own: BTreeSet<_> = tunnel.room.pools.iter().collect();
+            !pools.is_empty() && pools.iter().all(|pool| own.contains(pool))
         })
     }
 }

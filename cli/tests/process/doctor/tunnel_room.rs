@@ -3,9 +3,9 @@
 use ipam_tests::lab::cluster::Cluster;
 use serde_json::json;
 
-use crate::support::cluster::printed;
+use crate::support::cluster::{printed, text};
 use crate::support::diagnosed::Diagnosed;
-use crate::support::simulated::{pool_of, with_pool_at};
+use crate::support::simulated::{pool_of, prefix_lengths, with_pool_at};
 use crate::support::wording::wording;
 
 const TUNNEL: &str = "projectcalico.org/IPv4VXLANTunnelAddr";
@@ -69,4 +69,49 @@ fn a_tunnel_gives_up_a_shared_address_only_if_its_pools_have_another() {
     for cluster in [with_pool_at(full, &found, "10.4.0.0"), sharing(7)] {
         Diagnosed::of(&cluster, &[]).suggests(&[RESTART]);
     }
+}
+
+#[test]
+fn each_waiting_tunnel_of_a_node_gets_its_pool() {
+    let cluster = mixed()
+        .pool("ipip", "10.2.0.0/29")
+        .spec(json!({"vxlanMode": "Never", "ipipMode": "Always"}))
+        .used("10.1.0.0/29", "a", 8)
+        .used("10.2.0.0/29", "a", 8);
+    let found = Diagnosed::of(&cluster, &[]);
+    found.needs(&["tunnel-without-room"; 2]);
+    for (problem, pool) in found.problems().iter().zip(["ipip", "vxlan"]) {
+        assert!(text(&problem["evidence"][0]).contains(pool), "{problem:#}");
+        let command = text(&problem["steps"][0]["command"]);
+        assert!(command.contains(&format!("{pool}-2=")), "{problem:#}");
+    }
+}
+
+#[test]
+fn a_pool_that_pods_and_a_tunnel_need_has_one_size() {
+    let mut cluster = Cluster::new("v3.32.1")
+        .node("a")
+        .pool("first", "10.1.0.0/29")
+        .spec(json!({"vxlanMode": "Always", "ipipMode": "Never"}))
+        .used("10.1.0.0/29", "a", 8)
+        .pool("plain", "10.0.0.0/26");
+    for block in 0..8 {
+        cluster = cluster.used(&format!("10.0.0.{}/29", 8 * block), "a", 8);
+    }
+    for command in ["doctor", "check"] {
+        assert_eq!(prefix_lengths(&printed(&cluster, command).0), [27].into());
+    }
+}
+
+#[test]
+fn the_block_limit_is_raised_for_a_waiting_tunnel() {
+    let cluster = mixed()
+        .used("10.1.0.0/29", "a", 8)
+        .pool("tunnels", "10.2.0.0/24")
+        .spec(json!({"vxlanMode": "Always", "ipipMode": "Never", "allowedUses": ["Tunnel"]}))
+        .strict()
+        .spec(json!({"maxBlocksPerHost": 1}));
+    printed(&cluster, "doctor")
+        .suggests(&["--max-blocks-per-host 2", RESTART])
+        .never_suggests(&["--add-pool"]);
 }

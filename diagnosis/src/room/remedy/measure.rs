@@ -1,6 +1,6 @@
 //! The measures that may end a shortage, and the cluster after them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use ipam::pools::{Family, PoolState};
@@ -49,7 +49,7 @@ pub(super) struct Draft<'a> {
     pub with_further_pool: BTreeSet<Family>,
     /// The pools that were added to each list of named pools.
     also_named: Vec<IpNet>,
-    claimants: &'a Claimants,
+    claimants: Claimants<'a>,
 }
 
 /// A measure that has passed its trial.
@@ -96,7 +96,7 @@ impl Stage<'_> {
 }
 
 impl<'a> Draft<'a> {
-    pub(super) fn new(trial: Trial<'a>, claimants: &'a Claimants) -> Self {
+    pub(super) fn new(trial: Trial<'a>, claimants: Claimants<'a>) -> Self {
         Self {
             trial,
             has_released: false,
@@ -184,24 +184,9 @@ impl<'a> Draft<'a> {
         all
     }
 
-    /// Returns a pool with room for all its [`Claimants`], a block for each node, and a quarter more
-    /// addresses if the present ones are nearly used up.
+    /// Returns a pool like those of a side, with room for all its [`Claimants`].
     pub(super) fn new_pool(&self, facts: &Facts<'_>, side: Side<'_>) -> NewPool {
-        let Side { key, shortage } = side;
-        let mut by_node = BTreeMap::<_, usize>::new();
-        for (pods, count) in &shortage.needs {
-            *by_node.entry(pods.node).or_default() += count;
-        }
-        let claimants = self.claimants.of_copy(key.family, key.pools.first());
-        for (node, all) in claimants.into_iter().flatten() {
-            let pods = by_node.entry(*node).or_default();
-            *pods = (*pods).max(*all);
-        }
-        let for_growth = if shortage.usage.is_nearly_full() {
-            shortage.usage.usable / 4 + shortage.pods.len() as u128
-        } else {
-            0
-        };
+        let key = side.key;
         let mut like = key.pools.clone();
         if key.lack == Lack::Unselected {
             let blocks = side.blocks_of_closed_pools(facts);
@@ -212,7 +197,8 @@ impl<'a> Draft<'a> {
                 .filter(|row| row.value.cidr.as_ref().is_ok_and(has_one));
             like.extend(closed.map(|row| row.key.clone()));
         }
-        NewPool::like(&self.trial, key.family, &like).for_nodes(by_node.into_values(), for_growth)
+        let pool = NewPool::like(&self.trial, key.family, &like);
+        self.claimants.size(pool, side)
     }
 }
 
