@@ -74,7 +74,7 @@ impl<'a> Restarts<'a> {
             facts: *facts,
             successors: protection
                 .is_some()
-                .then(|| Successors::new(facts, requests, &trial)),
+                .then(|| Successors::new(facts, requests, &trial, None)),
             protection: protection.unwrap_or_default(),
             unlocking: unlocking::steps(facts),
             condition: cut_off::condition_of_replacement(facts),

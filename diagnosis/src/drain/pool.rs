@@ -8,6 +8,7 @@ use ipam::pools::{Family, PoolState, Use, enabled};
 use ipam_accounting::set::overlap;
 use ipam_inspect::named_pools::cidrs_of_pools;
 use ipam_inspect::tunnel_pools;
+use ipam_objects::capabilities::closes_deleting_pools;
 use ipam_objects::networks::secondary_addresses;
 use ipam_objects::requests::{ADDRESSES, FLOATING, NO_IPAM, POOLS, PodRequest, RequestAnnotations};
 use ipam_objects::text::address;
@@ -51,12 +52,13 @@ impl Drained {
         let (row, cidr) = find_pool(&pools, input.pool)?;
         let target = input.to.map(|to| find_target(&pools, cidr, to));
         let open = FAMILIES.into_iter().flat_map(|f| enabled(&pools, f));
+        let is_closed_by_deletion = row.value.deleting && closes_deleting_pools(input.facts.calico);
         Ok(Self {
             enabled: open.map(|pool| pool.cidr).collect(),
             name: row.key.clone(),
             state: PoolState::of(&pools, &row.key),
             is_managed: input.facts.is_managed(&row.key),
-            is_closed: input.facts.is_retired(&row),
+            is_closed: input.facts.is_closed(&row.key) || is_closed_by_deletion,
             target: target.transpose()?,
             cidr,
             row,

@@ -136,7 +136,13 @@ fn owner_of(group: &PodGroup) -> Option<Owner<'_>> {
 }
 
 impl<'a> Successors<'a> {
-    pub(crate) fn new(facts: &Facts<'a>, requests: Requests<'a>, trial: &Trial<'_>) -> Self {
+    /// `drained` is the name of a pool that the successors no longer use.
+    pub(crate) fn new(
+        facts: &Facts<'a>,
+        requests: Requests<'a>,
+        trial: &Trial<'_>,
+        drained: Option<&str>,
+    ) -> Self {
         let mut groups = BTreeMap::new();
         let mut replicas = BTreeMap::<_, Vec<_>>::new();
         for (group, names) in requests.dump.requests.groups() {
@@ -156,7 +162,7 @@ impl<'a> Successors<'a> {
             groups,
             replicas,
             waiting: BTreeMap::new(),
-            external: trial.unreserved_external_addresses(),
+            external: trial.unreserved_external_addresses(drained),
             without_tunnel: nodes_without_tunnel(facts, &tunnels.modes),
             tunnels,
             is_copy_wrong: false,

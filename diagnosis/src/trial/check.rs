@@ -410,18 +410,14 @@ impl Trial<'_> {
         self.subject.users().keys().copied()
     }
 
-    /// Returns the addresses of nodes and Services that stay unreserved in an enabled pool.
-    pub(crate) fn unreserved_external_addresses(&self) -> BTreeSet<IpAddr> {
-        let disables = |name: &String| {
-            self.changes
-                .iter()
-                .any(|change| matches!(change, Change::Disable { pool, .. } if pool == name))
-        };
-        let facts = self.facts();
-        let open = facts
+    /// Returns the unreserved addresses of nodes and Services in the enabled pools, except for a pool
+    /// that is being `drained`.
+    pub(crate) fn unreserved_external_addresses(&self, drained: Option<&str>) -> BTreeSet<IpAddr> {
+        let open = self
+            .facts()
             .pools
             .iter()
-            .filter(|row| !row.value.disabled && !facts.is_retired(row) && !disables(&row.key));
+            .filter(|row| !row.value.disabled && drained != Some(row.key.as_str()));
         let mut users = self.subject.users_in(&cidrs_of(open));
         users.retain(|_, user| !user.can_be_protected());
         self.unreserved(users.into_keys()).collect()

@@ -5,11 +5,10 @@
 //! instead. The step then also patches the pool, because the Tigera operator may need Calico's API
 //! server to apply the change.
 
-use ipam::Row;
 use ipam::capacity::by_name::NO_NODE;
-use ipam::model::{ConfigKind, PoolKind};
+use ipam::model::ConfigKind;
 use ipam_accounting::inventory::Trust;
-use ipam_objects::capabilities::{CalicoRelease, closes_deleting_pools};
+use ipam_objects::capabilities::CalicoRelease;
 use ipam_objects::text::any_of;
 use ipam_objects::wire::{PoolControllers, Wire as _};
 use ipnet::IpNet;
@@ -83,11 +82,6 @@ impl Facts<'_> {
         } else {
             rows.any(|row| row.value.node_selector.trim() == NO_NODE)
         }
-    }
-
-    /// Returns whether a pool is closed, or its deletion has the same effect.
-    pub(crate) fn is_retired(&self, pool: &Row<PoolKind>) -> bool {
-        self.is_closed(&pool.key) || pool.value.deleting && closes_deleting_pools(self.calico)
     }
 
     /// Returns the kinds of which objects may be missing, whose addresses no trial can protect then.

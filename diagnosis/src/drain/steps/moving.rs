@@ -59,7 +59,7 @@ impl<'a> Plan<'a> {
         let Some(requests) = facts.requests else {
             return Vec::new();
         };
-        let successors = Successors::new(facts, requests, &self.closed);
+        let successors = Successors::new(facts, requests, &self.closed, Some(&self.pool.name));
         let all =
             [Remedy::TemplateAnnotation, Remedy::Restart].map(|remedy| self.replaceable(remedy));
         let harmful = all.into_iter().flatten().filter_map(|(resident, name)| {
