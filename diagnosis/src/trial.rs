@@ -52,7 +52,7 @@ use crate::{Facts, Step, runbooks};
 pub(crate) use self::change::{Change, Setting};
 pub use self::check::Refusal;
 pub(crate) use self::check::{Harm, Loser};
-pub(crate) use self::new_pool::NewPool;
+pub(crate) use self::new_pool::{NewPool, block_addresses};
 pub use self::new_pool::{default_pool, model_of};
 pub(crate) use self::steps::{POOL_LIST, check_reservation, despite, edit_installation, edit_pool};
 

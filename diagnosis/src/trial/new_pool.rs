@@ -65,6 +65,11 @@ pub fn default_pool(cidr: IpNet, block_size: u8) -> Pool {
     }
 }
 
+/// Returns the number of addresses in a block with this prefix length.
+pub(crate) fn block_addresses(family: Family, block_size: u8) -> u128 {
+    1 << family.bits().saturating_sub(block_size).min(64)
+}
+
 /// Returns the pool whose settings a new one gets: `zone-a` for the name `zone-a-2`.
 pub fn model_of<'p>(
     pools: &'p [Row<PoolKind>],
@@ -189,8 +194,7 @@ impl NewPool {
 
     /// Returns the number of addresses in each of its blocks.
     pub(crate) fn block_addresses(&self) -> u128 {
-        let host_bits = self.family().bits().saturating_sub(self.pool.block_size);
-        1 << host_bits.min(64)
+        block_addresses(self.family(), self.pool.block_size)
     }
 
     pub(super) fn family(&self) -> Family {

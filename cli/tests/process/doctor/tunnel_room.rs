@@ -115,3 +115,19 @@ fn the_block_limit_is_raised_for_a_waiting_tunnel() {
         .suggests(&["--max-blocks-per-host 2", RESTART])
         .never_suggests(&["--add-pool"]);
 }
+
+#[test]
+fn pods_and_a_tunnel_get_one_block_limit() {
+    let cluster = Cluster::new("v3.32.1")
+        .node("a")
+        .pool("plain", "10.0.0.0/24")
+        .pool("vxlan", "10.1.0.0/24")
+        .spec(json!({"vxlanMode": "Always", "ipipMode": "Never"}))
+        .used("10.1.0.0/29", "a", 8)
+        .with_waiting(30, "a")
+        .strict()
+        .spec(json!({"maxBlocksPerHost": 1}));
+    printed(&cluster, "doctor")
+        .suggests(&["--max-blocks-per-host 5", RESTART])
+        .never_suggests(&["--max-blocks-per-host 2"]);
+}

@@ -1,13 +1,15 @@
-//! Who takes addresses from a new pool: everybody who waits and can use it, whichever shortage the
-//! pool is added for. Under strict affinity, a block that another node claims first is lost.
+//! The size of a new pool, and the value of a higher block limit. Both serve everybody who waits,
+//! whichever shortage they are meant for: under strict affinity, the first node to claim a block keeps it.
 
+use std::cell::LazyCell;
 use std::collections::BTreeMap;
 
 use ipam_accounting::facts::NodeId;
 
 use super::Side;
-use crate::room::{Key, Shortage, WaitingTunnels};
-use crate::trial::NewPool;
+use crate::Facts;
+use crate::room::{Key, Lack, Shortage, WaitingTunnels};
+use crate::trial::{NewPool, block_addresses};
 
 /// The pods and tunnels of all shortages.
 #[derive(Clone, Copy)]
@@ -41,6 +43,40 @@ impl Claimants<'_> {
         pool.for_nodes(by_node.into_values(), addresses)
     }
 
+    /// Returns a block limit that is high enough for a side with its new pool, and for everybody else
+    /// at the limit. A cluster has one limit, so a lower value would undo the step of another problem.
+    pub(super) fn block_limit(self, facts: &Facts<'_>, pool: &NewPool, side: Side<'_>) -> u32 {
+        let block_sizes = LazyCell::new(|| -> BTreeMap<_, _> {
+            facts
+                .pools
+                .iter()
+                .map(|row| (&row.key, row.value.block_size))
+                .collect()
+        });
+        let of_pods = self
+            .all_shortages()
+            .filter(|(key, shortage)| shortage.blocks_at_limit > 0 && key.lack != Lack::SingleBlock)
+            .filter_map(|(key, shortage)| {
+                let size = block_sizes.get(key.pools.first()?)?;
+                Some(higher_limit(shortage, block_addresses(key.family, *size)))
+            });
+        let of_tunnels = self
+            .tunnels
+            .iter()
+            .map(|tunnel| tunnel.room.blocks as u128 + 1);
+        let own = higher_limit(side.shortage, pool.block_addresses());
+        u32::try_from(of_pods.chain(of_tunnels).fold(own, u128::max)).unwrap_or(u32::MAX)
+    }
+
+    /// Returns the shortages, and what their pods meet in the other family.
+    fn all_shortages(&self) -> impl Iterator<Item = (&Key, &Shortage)> {
+        let others = self
+            .shortages
+            .values()
+            .flat_map(|shortage| &shortage.others);
+        self.shortages.iter().chain(others)
+    }
+
     /// Returns the number of waiting pods on each node that can use a copy of the first pool of a
     /// shortage. It is 0 where only a tunnel waits.
     fn waiting_for_copy(self, own: &Key) -> BTreeMap<NodeId, usize> {
@@ -53,14 +89,8 @@ impl Claimants<'_> {
             .filter(|tunnel| can_use(tunnel.need.family, &tunnel.room.pools))
             .map(|tunnel| (tunnel.node, 0))
             .collect();
-        let of_other_family = self
-            .shortages
-            .values()
-            .flat_map(|shortage| &shortage.others);
         let waiting = self
-            .shortages
-            .iter()
-            .chain(of_other_family)
+            .all_shortages()
             .filter(|(key, _)| can_use(key.family, &key.pools))
             .flat_map(|(_, shortage)| &shortage.needs)
             .filter(|(_, count)| **count > 0);
@@ -77,4 +107,13 @@ fn for_growth(shortage: &Shortage) -> u128 {
     } else {
         0
     }
+}
+
+/// Returns a limit of blocks that is at least twice as high, and has room for the waiting pods
+/// beside the blocks that their nodes have.
+fn higher_limit(shortage: &Shortage, per_block: u128) -> u128 {
+    let limit = u128::from(shortage.room.block_limit);
+    let blocks = (shortage.pods.len() as u128 + 1).div_ceil(per_block);
+    let held = limit.max(shortage.blocks_at_limit as u128);
+    (held + blocks).max(2 * limit)
 }

@@ -177,7 +177,7 @@ impl<'a> Draft<'a> {
         }
         let growth = Growth {
             lack: side.key.lack.clone(),
-            limit: higher_limit(side, &pool),
+            limit: self.claimants.block_limit(facts, &pool, side),
             pool,
         };
         all.extend(growth.candidates(&self.trial));
@@ -200,16 +200,6 @@ impl<'a> Draft<'a> {
         let pool = NewPool::like(&self.trial, key.family, &like);
         self.claimants.size(pool, side)
     }
-}
-
-/// Returns a limit of blocks that is at least twice as high, and has room for the waiting pods
-/// beside the blocks that their nodes have.
-fn higher_limit(Side { shortage, .. }: Side<'_>, pool: &NewPool) -> u32 {
-    let limit = shortage.room.block_limit;
-    let blocks = (shortage.pods.len() as u128 + 1).div_ceil(pool.block_addresses());
-    let held = (shortage.blocks_at_limit as u128).max(limit.into());
-    let needed = u32::try_from(held + blocks).unwrap_or(u32::MAX);
-    needed.max(limit.saturating_mul(2))
 }
 
 /// Returns the names of disabled pools, first those that have blocks.
