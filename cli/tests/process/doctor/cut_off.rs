@@ -82,7 +82,7 @@ fn a_deleted_pool_is_not_restored_over_a_pool_a_node_or_a_service() {
         doctor(&cluster, true)
             .needs(&["outside-pools"])
             .suggests(&["delete pod"]);
-        printed(&cluster, "doctor -o wide").omits(&[RESTORING]);
+        printed(&cluster, "doctor").omits(&[RESTORING]);
     }
 }
 

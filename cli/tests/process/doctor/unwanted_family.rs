@@ -39,7 +39,7 @@ fn after_ipv6(cluster_type: &str) -> Cluster {
 fn a_disabled_family_is_not_enabled_again_under_the_tigera_operator() {
     let cluster = after_ipv6("k8s,kdd,operator");
     Diagnosed::of(&cluster, &[]).reports(&["disabled-pool"]);
-    printed(&cluster, "doctor -o wide").never_suggests(&[r#""disabled":false"#]);
+    printed(&cluster, "doctor").never_suggests(&[r#""disabled":false"#]);
     Diagnosed::of(&after_ipv6("k8s,kdd"), &[]).needs(&["no-pool"]);
 }
 

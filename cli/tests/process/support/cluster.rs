@@ -139,5 +139,8 @@ pub fn printed(cluster: &Cluster, command: &str) -> Printed {
     let list = json!({"apiVersion": "v1", "kind": "List", "items": objects,
         "metadata": {"annotations": {"ipam-operator/objects": counts.join(",")}}});
     let file = ipam_tests::dumps::file(&list.to_string());
-    Printed::by(&[&command[..], &["--from", name(&file), "--now", NOW]].concat())
+    let printed = Printed::by(&[&command[..], &["--from", name(&file), "--now", NOW]].concat());
+    // A usage error would pass every assertion that something is not printed.
+    printed.omits(&["try '--help'"]);
+    printed
 }
