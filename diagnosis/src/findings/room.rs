@@ -222,9 +222,13 @@ impl<'a> Remedies<'a> {
         if shortage.is_none() {
             return Trial::ask_doctor();
         }
-        let mut steps = self.room().steps(shortage);
         let nodes = findings.iter().map(|finding| finding.object.name.as_str());
-        steps.extend(restart_calico(nodes, "assigns the node's tunnel address"));
-        steps
+        let mut restarts = restart_calico(nodes, "assigns the node's tunnel address");
+        if let Some(first) = restarts.first_mut() {
+            first
+                .conditions
+                .push("the steps above have made an address available".into());
+        }
+        [self.room().steps(shortage), restarts].concat()
     }
 }

@@ -363,14 +363,14 @@ impl<'a> Planner<'a> {
             };
         }
         let queue = self.own.shortage.queue(None, &[]);
-        let is_best = outcome == Outcome::best(&queue);
+        let best = Outcome::best(&queue);
         let is_of_tunnels = queue
             .keys()
             .flat_map(|pods| &pods.needs)
             .all(|need| need.is_of_tunnel());
-        if is_best && is_of_tunnels {
+        if is_of_tunnels && outcome.started == best.started {
             Achievement::ServesTunnels
-        } else if is_best && has_room_in_other_family(self.facts, &draft.trial, &queue) {
+        } else if outcome == best && has_room_in_other_family(self.facts, &draft.trial, &queue) {
             Achievement::MakesRoom
         } else if is_last {
             Achievement::NotEnough

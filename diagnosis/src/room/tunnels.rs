@@ -32,8 +32,14 @@ impl<'a> WaitingTunnels<'a> {
                 continue;
             };
             let host = Host::of(cache, node);
+            // A node gets room by releasing the earlier address of its tunnel.
+            let allocated: Vec<_> = cache
+                .allocations_of(node)
+                .filter_map(|(_, _, slot)| slot.tunnel())
+                .collect();
             let waiting = (0..TUNNEL_TYPES.len())
                 .filter(|tunnel| reported.iter().all(|t| usize::from(t.tunnel) != *tunnel))
+                .filter(|tunnel| !allocated.contains(tunnel))
                 .filter_map(|tunnel| needs.get(&host, tunnel))
                 .filter(|need| need.family == family)
                 .map(|need| Tight {

@@ -110,7 +110,7 @@ fn the_block_limit_is_raised_for_a_waiting_tunnel() {
         .pool("tunnels", "10.2.0.0/24")
         .spec(json!({"vxlanMode": "Always", "ipipMode": "Never", "allowedUses": ["Tunnel"]}))
         .strict()
-        .spec(json!({"maxBlocksPerHost": 1}));
+        .change("IPAMConfig", json!({"spec": {"maxBlocksPerHost": 1}}));
     printed(&cluster, "doctor")
         .suggests(&["--max-blocks-per-host 2", RESTART])
         .never_suggests(&["--add-pool"]);
@@ -126,8 +126,29 @@ fn pods_and_a_tunnel_get_one_block_limit() {
         .used("10.1.0.0/29", "a", 8)
         .with_waiting(30, "a")
         .strict()
-        .spec(json!({"maxBlocksPerHost": 1}));
+        .change("IPAMConfig", json!({"spec": {"maxBlocksPerHost": 1}}));
     printed(&cluster, "doctor")
         .suggests(&["--max-blocks-per-host 5", RESTART])
         .never_suggests(&["--max-blocks-per-host 2"]);
+}
+
+#[test]
+fn a_tunnel_that_still_has_its_allocation_needs_no_pool() {
+    let allocated = json!({"node": "a", "type": "ipipTunnelAddress"});
+    let cluster = mixed()
+        .used("10.1.0.0/29", "a", 8)
+        .pool("ipip", "10.2.0.0/32")
+        .spec(json!({"blockSize": 32, "vxlanMode": "Never", "ipipMode": "Always"}))
+        .block("10.2.0.0/32", "a", &[allocated]);
+    printed(&cluster, "doctor")
+        .suggests(&["--add-pool vxlan-2=", RESTART])
+        .never_suggests(&["--add-pool ipip-2="]);
+}
+
+#[test]
+fn one_leak_is_enough_for_one_tunnel() {
+    let wording = wording!();
+    Diagnosed::of(&mixed().leaking("10.1.0.0/29", "a", 1), &[])
+        .suggests(&["ipamctl release", RESTART])
+        .worded(&wording);
 }
