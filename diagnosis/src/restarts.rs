@@ -130,9 +130,7 @@ impl<'a> Restarts<'a> {
         });
         let taken = restart.tunnels.len();
         let mut tight = successors.tunnels_without_room(&restart.tunnels);
-        let mut lack = "a tunnel would not get another address";
         if tight.is_empty() {
-            lack = "a replacement pod would not get an address";
             let (possible, short): (Vec<_>, Vec<_>) = pods
                 .iter()
                 .partition(|pod| successors.lack(**pod, taken + 1).is_none());
@@ -150,7 +148,12 @@ impl<'a> Restarts<'a> {
                 }
             }
         }
-        if !tight.is_empty() {
+        if let Some(first) = tight.first() {
+            let lack = if first.need.is_of_tunnel() {
+                "a tunnel would not get another address"
+            } else {
+                "a replacement pod would not get an address"
+            };
             // The remedy for a lack of room is tried on the cluster as it is.
             if steps.is_empty() {
                 steps = self.make_room(tight);
