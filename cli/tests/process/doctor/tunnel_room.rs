@@ -103,17 +103,21 @@ fn a_pool_that_pods_and_a_tunnel_need_has_one_size() {
     }
 }
 
+fn with_limit(cluster: &Cluster, blocks: u32) -> Cluster {
+    let limit = json!({"spec": {"maxBlocksPerHost": blocks}});
+    cluster.clone().strict().change("IPAMConfig", limit)
+}
+
 #[test]
 fn the_block_limit_is_raised_for_a_waiting_tunnel() {
     let cluster = mixed()
         .used("10.1.0.0/29", "a", 8)
         .pool("tunnels", "10.2.0.0/24")
-        .spec(json!({"vxlanMode": "Always", "ipipMode": "Never", "allowedUses": ["Tunnel"]}))
-        .strict()
-        .change("IPAMConfig", json!({"spec": {"maxBlocksPerHost": 1}}));
-    printed(&cluster, "doctor")
+        .spec(json!({"vxlanMode": "Always", "ipipMode": "Never", "allowedUses": ["Tunnel"]}));
+    printed(&with_limit(&cluster, 1), "doctor")
         .suggests(&["--max-blocks-per-host 2", RESTART])
         .never_suggests(&["--add-pool"]);
+    Diagnosed::of(&with_limit(&cluster, 2), &[]).needs(&[]);
 }
 
 #[test]
@@ -124,12 +128,15 @@ fn pods_and_a_tunnel_get_one_block_limit() {
         .pool("vxlan", "10.1.0.0/24")
         .spec(json!({"vxlanMode": "Always", "ipipMode": "Never"}))
         .used("10.1.0.0/29", "a", 8)
-        .with_waiting(30, "a")
-        .strict()
-        .change("IPAMConfig", json!({"spec": {"maxBlocksPerHost": 1}}));
-    printed(&cluster, "doctor")
+        .with_waiting(30, "a");
+    printed(&with_limit(&cluster, 1), "doctor")
         .suggests(&["--max-blocks-per-host 5", RESTART])
         .never_suggests(&["--max-blocks-per-host 2"]);
+    printed(&with_limit(&cluster, 5), "doctor").never_suggests(&[
+        "ipamctl configure",
+        "--add-pool",
+        RESTART,
+    ]);
 }
 
 #[test]
