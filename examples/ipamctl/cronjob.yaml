@@ -35,6 +35,10 @@ spec:
       activeDeadlineSeconds: 300
       backoffLimit: 0
       template:
+        metadata:
+          # If your policies deny traffic by default, allow egress for this label.
+          labels:
+            app.kubernetes.io/name: ipam-doctor
         spec:
           # With true, the pod needs no address, and can tell why a pool is full.
           hostNetwork: false
