@@ -307,6 +307,16 @@ impl Tracker {
         self.blocks.iter().map(|(cidr, b)| (*cidr, b.pool))
     }
 
+    /// Returns the blocks of a pool.
+    // Public only for the other crates of this repository.
+    #[doc(hidden)]
+    pub fn blocks_of(&self, pool: PoolId) -> impl Iterator<Item = IpNet> + '_ {
+        self.pool_cidr(pool)
+            .into_iter()
+            .flat_map(|cidr| self.blocks_within(cidr))
+            .filter(move |block| self.pool_of(*block) == Some(pool))
+    }
+
     /// Returns the address counts of a block.
     pub fn block_counts(&self, cidr: IpNet) -> Option<Counts> {
         let block = self.blocks.get(&cidr)?;

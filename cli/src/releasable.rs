@@ -4,10 +4,12 @@ use chrono::TimeDelta;
 use ipam::model::ConfigKind;
 use ipam::store::Kind as _;
 use ipam::{Clock, SystemClock};
+use ipam::{Datastore, Ipam};
 use ipam_accounting::Time;
 use ipam_accounting::inventory::AllocRef;
 use ipam_accounting::schedule::GracePeriods;
 use ipam_inspect::by_unit::ByUnit;
+use ipam_inspect::client::{has_cooldown, like_calico};
 use ipam_inspect::release_rules::{Decision, Judged, Obstacle, ReleaseRules};
 
 use crate::snapshot::Loaded;
@@ -50,9 +52,15 @@ impl Loaded {
         }
     }
 
+    /// Returns a client that releases with the cooldown of [`Self::release_rules`].
+    pub(crate) fn releasing_client<S: Datastore>(&self, store: S) -> Ipam<S, ServerClock> {
+        like_calico(store, self.clock())
+            .beside_calico_with_cooldown(has_cooldown(&self.dump.capabilities()))
+    }
+
     /// Returns the rules by which the operator would decide about the loaded objects.
     pub(crate) fn release_rules(&self) -> ReleaseRules<'_> {
-        let cooldown = self.config().cooldown();
+        let cooldown = self.config_in_force().cooldown();
         ReleaseRules::new(&self.cache, self.active_opt_outs(), cooldown)
     }
 

@@ -9,6 +9,7 @@ use ipam::store::Kind as _;
 use ipam::{Inventory, Row, Time};
 use ipam_accounting::plural::quantity;
 use ipam_accounting::set::overlap;
+use ipam_accounting::tracker::{Counts, PoolId};
 use ipam_dump::Dump;
 use ipam_inspect::adoption::{Case, Reviewed};
 use ipam_inspect::opt_outs::ActiveOptOuts;
@@ -31,7 +32,7 @@ pub struct Facts<'a> {
     pub now: Time,
     /// All pools, sorted by name.
     pub pools: &'a [Row<PoolKind>],
-    /// The IPAM configuration.
+    /// The IPAM configuration, with a cooldown of 0 if Calico lacks the cooldown.
     pub config: Option<&'a Config>,
     /// What the cluster's Calico can do.
     pub calico: &'a Capabilities,
@@ -158,6 +159,20 @@ impl<'a> Facts<'a> {
         self.pools.is_empty()
             && !pods.any(|(_, pod)| pod.vouches() && !pod.ips.is_empty())
             && nodes.all(|node| node.tunnels.is_empty())
+    }
+
+    /// Counts the addresses of a pool. Those that the plugin would take from an ended cooldown are
+    /// available.
+    pub(crate) fn pool_counts(&self, pool: PoolId) -> Counts {
+        let tracker = &self.cache.tracker;
+        let mut counts = tracker.pool_counts(pool);
+        if let Some(capacity) = self.capacity
+            && counts.cooling > 0
+        {
+            let cooled = |block| capacity.cooled_in(block, self.observed_at()) as u128;
+            counts.available += tracker.blocks_of(pool).map(cooled).sum::<u128>();
+        }
+        counts
     }
 
     /// Returns whether a block overlaps a range.

@@ -86,10 +86,9 @@ impl<'a> Figures<'a> {
         let usable = [Family::V4, Family::V6]
             .map(|family| enabled(facts.pools, family))
             .concat();
-        let tracker = &facts.cache.tracker;
-        let pools = tracker.pools();
+        let pools = facts.cache.tracker.pools();
         let pools = pools.filter(|(name, ..)| usable.iter().any(|pool| pool.name == *name));
-        let counts = pools.map(|(name, pool, _)| (name, tracker.pool_counts(pool)));
+        let counts = pools.map(|(name, pool, _)| (name, facts.pool_counts(pool)));
         let fill = |counts: &Counts| counts.fill().unwrap_or_default();
         let Some((name, counts)) = counts.max_by(|a, b| fill(&a.1).total_cmp(&fill(&b.1))) else {
             return Figure::bad("no pool is enabled");
@@ -98,6 +97,7 @@ impl<'a> Figures<'a> {
             reserved: counts.reserved,
             free: counts.available,
             usable: counts.usable(),
+            cooling: counts.cooling,
         };
         let free = format!(
             "{} of {} addresses free",

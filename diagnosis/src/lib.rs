@@ -81,6 +81,7 @@ pub use self::problem::{
 pub use self::release_guard::ReleaseGuard;
 use self::room::{Lack, Shortages};
 pub use self::room_advice::RoomAdvice;
+pub use self::runbooks::COOLDOWN as COOLDOWN_RUNBOOK;
 pub use self::step::{Command, Step, Target, capitalized, changes};
 pub use self::trial::{Refusal, creation_steps, default_pool, model_of};
 pub use self::unprotected::{adopt_or_doctor, steps_without_restart};

@@ -25,3 +25,5 @@ pub(crate) const START_AGAIN: &str = "docs/operations.md#starting-it-again";
 pub(crate) const OPERATOR_ABSENT: &str = "docs/runbooks.md#ipamoperatorabsent";
 pub(crate) const LEADERLESS: &str = "docs/runbooks.md#ipamoperatorleaderless";
 pub(crate) const TIGERA_FAMILIES: &str = "docs/capacity.md#ip-families-under-the-tigera-operator";
+/// The runbook for addresses that Calico does not free after their cooldown.
+pub const COOLDOWN: &str = "docs/runbooks.md#addresses-lost-in-their-cooldown";

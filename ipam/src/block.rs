@@ -22,7 +22,7 @@ use crate::error::ErrorClass;
 use crate::ids::{BlockCidr, HandleId, Owner};
 use crate::row::Extra;
 
-use self::prospect::is_over;
+pub(crate) use self::prospect::is_over;
 pub(crate) use self::prospect::{Availability, Prospect};
 pub use self::release::{BlockRelease, HandleCheck, ReleaseOption, Released, Stale};
 

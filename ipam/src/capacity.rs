@@ -47,7 +47,7 @@ use crate::store::{
     Datastore, Extra, Kind, Listing, Revision, Row, Scanned, StoreError, Table, Uid,
     UndecodableObject,
 };
-use crate::{Error, Ipam, Ranges};
+use crate::{Collection, Error, Ipam, Ranges};
 
 pub use self::simulation::{Placed, Simulation};
 
@@ -151,6 +151,7 @@ pub struct Capacity {
     reservations: Vec<Row<ReservationKind>>,
     bad: Vec<UndecodableObject>,
     takes_over: bool,
+    collects: Collection,
     accepts_any_limit: bool,
     /// The results of [`Self::room`] since the last change of the objects, so that the pods of a
     /// node share them.
@@ -212,6 +213,7 @@ impl Capacity {
             reservations: rows.reservations,
             bad,
             takes_over: true,
+            collects: Collection::Cooled,
             accepts_any_limit: false,
             rooms: PerFamily::default(),
         }
@@ -230,6 +232,21 @@ impl Capacity {
     #[must_use]
     pub fn with_take_over(mut self, takes_over: bool) -> Self {
         self.takes_over = takes_over;
+        self
+    }
+
+    /// Sets whether the plugin frees an address whose cooldown is over, which is the default. A plugin
+    /// that does not know the cooldown never does.
+    // Public only for the other crates of this repository.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn freeing_cooled(mut self, frees: bool) -> Self {
+        self.collects = if frees {
+            Collection::Cooled
+        } else {
+            Collection::Nothing
+        };
+        self.forget_rooms();
         self
     }
 
@@ -377,6 +394,7 @@ impl Capacity {
     fn client(&self, store: MemStore, now: Time) -> Ipam<MemStore, TrialClock> {
         Ipam {
             takes_over: self.takes_over,
+            collects: self.collects,
             accepts_any_limit: self.accepts_any_limit,
             ..Ipam::new(store, TrialClock(now))
         }

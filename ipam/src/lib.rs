@@ -185,10 +185,22 @@ pub struct Ipam<S, C> {
     pub(crate) clock: C,
     pub(crate) turns: std::sync::Arc<assign::HostQueues>,
     pub(crate) in_flight: usize,
-    pub(crate) collects: bool,
+    pub(crate) collects: Collection,
+    pub(crate) has_cooldown: bool,
     pub(crate) gives_up_blocks: bool,
     pub(crate) takes_over: bool,
     pub(crate) accepts_any_limit: bool,
+}
+
+/// Which cooling addresses a client frees.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Collection {
+    /// Those whose cooldown is over.
+    Cooled,
+    /// All if the cooldown is zero, and otherwise none.
+    WithoutClock,
+    /// None, like a CNI plugin that does not know the cooldown.
+    Nothing,
 }
 
 /// Default for the number of blocks or handles that are written concurrently.
@@ -202,7 +214,8 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             clock,
             turns: Default::default(),
             in_flight: IN_FLIGHT,
-            collects: true,
+            collects: Collection::Cooled,
+            has_cooldown: true,
             gives_up_blocks: true,
             takes_over: true,
             accepts_any_limit: false,
@@ -224,6 +237,17 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         self
     }
 
+    /// Sets whether the cluster's Calico has the cooldown. If not, all calls use a cooldown of zero,
+    /// whatever is stored: an older plugin erases the time of a release when it writes the block, and
+    /// then nobody frees the address.
+    // Public only for the other crates of this repository.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn beside_calico_with_cooldown(mut self, has_cooldown: bool) -> Self {
+        self.has_cooldown = has_cooldown;
+        self
+    }
+
     /// Returns the same client with the freeing of addresses after their cooldown enabled (`true`,
     /// the default of a new client) or disabled (`false`).
     ///
@@ -232,8 +256,13 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// the returned client then frees a cooling address. With a cooldown of zero the clock does not
     /// matter, and released addresses are free immediately in either case.
     pub fn with_cooldown_collection(&self, yes: bool) -> Ipam<S, &C> {
+        let collects = if yes {
+            Collection::Cooled
+        } else {
+            Collection::WithoutClock
+        };
         Ipam {
-            collects: yes,
+            collects,
             ..self.with_store(self.store.clone())
         }
     }
@@ -265,6 +294,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
             turns: turns.clone(),
             in_flight: *in_flight,
             collects: *collects,
+            has_cooldown: self.has_cooldown,
             gives_up_blocks: *gives_up_blocks,
             takes_over: *takes_over,
             accepts_any_limit: self.accepts_any_limit,
@@ -289,17 +319,23 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// cannot be read.
     pub async fn get_config(&self) -> Result<Config, Error> {
         let row = Table::<model::ConfigKind>::get(&self.store, &()).await?;
-        let config = row.map_or_else(Config::default, |r| r.value);
+        let mut config = row.map_or_else(Config::default, |r| r.value);
         config.require_valid(self.accepts_any_limit)?;
+        if !self.has_cooldown {
+            config.cooldown_seconds = 0;
+        }
         Ok(config)
     }
 }
 
 /// Returns the cooldown after which a client frees a released address; `None` means never.
-/// `collects` says whether the client frees cooling addresses at all.
-fn frees_after(collects: bool, config: &Config) -> Option<TimeDelta> {
+fn frees_after(collects: Collection, config: &Config) -> Option<TimeDelta> {
     let cooldown = config.cooldown();
-    (collects || cooldown <= TimeDelta::zero()).then_some(cooldown)
+    match collects {
+        Collection::Cooled => Some(cooldown),
+        Collection::WithoutClock => (cooldown <= TimeDelta::zero()).then_some(cooldown),
+        Collection::Nothing => None,
+    }
 }
 
 // The examples need a live store, so `ipam-datastore` tests them.

@@ -39,7 +39,6 @@ use clap::{ArgGroup, Args};
 use ipam::error::chain;
 use ipam::{KnownHandles, MonotonicClock, Outcome as Released, Release};
 use ipam_accounting::plural::quantity;
-use ipam_inspect::client::like_calico;
 use ipam_inspect::recheck::LiveEvidence;
 use ipam_objects::text::duration;
 
@@ -375,7 +374,7 @@ fn release_batch(
     let (candidates, mut results) =
         partition_decisions(decide(loaded, &fresh, &wanted, circumstances));
     let exact: Vec<Release> = candidates.iter().map(Candidate::release).collect();
-    let ipam = like_calico(cluster.store.clone(), loaded.clock());
+    let ipam = loaded.releasing_client(cluster.store.clone());
     let ipam = ipam.without_cleanup();
     let report = cluster.wait(ipam.release_ips_with_handles(&exact, known))?;
     for (handle, error) in &report.handles_behind {

@@ -16,6 +16,7 @@ use ipam_client::lookup::PodAccess;
 use ipam_diagnosis::{OperatorPresence, Unlock};
 use ipam_dump::{Dump, DumpRows};
 use ipam_inspect::adoption::Reviewed;
+use ipam_inspect::client::config_in_force;
 use ipam_inspect::installed::InstalledOperators;
 use ipam_inspect::narrow::Excerpt;
 use ipam_inspect::opt_outs::{
@@ -145,6 +146,11 @@ impl Loaded {
     pub fn config(&self) -> Config {
         let row = self.dump.store.rows::<ConfigKind>().into_iter().next();
         row.map_or_else(Config::default, |row| row.value)
+    }
+
+    /// Returns the configuration by which addresses are released, whose cooldown may differ.
+    pub(crate) fn config_in_force(&self) -> Config {
+        config_in_force(self.config(), &self.dump.capabilities())
     }
 
     /// Returns the pools, sorted by name.

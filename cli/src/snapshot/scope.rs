@@ -14,10 +14,10 @@ use ipam_accounting::{Evidence as _, Time};
 use ipam_client::networks::default_network;
 use ipam_client::presence::{Presence, presence};
 use ipam_dump::DumpError;
+use ipam_inspect::client::like_plugin;
 use ipam_inspect::named_pools::requested_pools;
 use ipam_inspect::scope_of;
 use ipam_inspect::tigera::pods_choosing_families;
-use ipam_objects::capabilities::Feature;
 use ipam_objects::networks::networks_in_files;
 
 use super::{ClusterClient, Loaded};
@@ -185,13 +185,13 @@ impl Loaded {
             })
     }
 
-    /// Returns the IPAM configuration, unless it cannot be decoded or a dump may have left it out.
+    /// Returns the configuration in force, unless it cannot be decoded or a dump may have left it out.
     pub(crate) fn known_config(&self) -> Option<Config> {
         let is_stored = !self.dump.store.rows::<ConfigKind>().is_empty();
         let mut bad = self.dump.bad.iter();
         let is_default = self.dump.is_complete(BlockKind::NAME)
             && !bad.any(|object| object.kind.starts_with(ConfigKind::NAME));
-        (is_stored || is_default).then(|| self.config())
+        (is_stored || is_default).then(|| self.config_in_force())
     }
 
     /// Returns what decides whether a node gets an address from this cluster's Calico.
@@ -200,11 +200,11 @@ impl Loaded {
             Some(capacity) => capacity.clone(),
             None => block_on(Capacity::read(&self.rows(), self.dump.bad.clone()))?,
         };
-        let takes_over = self.capabilities().has(Feature::EmptyBlockTakeOver);
-        Ok(capacity
-            .accepting_limit_without_strict_affinity()
-            .with_config(self.config())
-            .with_take_over(takes_over))
+        Ok(like_plugin(
+            capacity,
+            self.config_in_force(),
+            self.capabilities(),
+        ))
     }
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use ipam::Row;
 use ipam::audit::{AnyFinding, AnyFindingKind, FindingKind, IpamScope, ObjectName};
-use ipam::capacity::{Capacity, Survey};
+use ipam::capacity::Capacity;
 use ipam::model::{Config, PoolKind};
 use ipam_accounting::Inventory;
 use ipam_accounting::inventory::Trust;
@@ -14,6 +14,7 @@ use ipam_diagnosis::{
     OperatorPresence, OperatorState, Unlock, diagnose_with,
 };
 use ipam_inspect::adoption::Reviewed;
+use ipam_inspect::client::{config_in_force, has_cooldown};
 use ipam_objects::ApiGroup;
 
 use crate::observe::leak_ages::leak_ages;
@@ -54,17 +55,22 @@ impl<'a> Known<'a> {
     /// Collects what is known.
     pub(crate) fn of(state: &StateSnapshot<'a>, report: &PassSummary) -> Self {
         let view = state.view;
+        let calico = view.capabilities();
         Self {
             state: *state,
             pools: view.pools().cloned().collect(),
-            config: view.known_config(),
+            config: view
+                .known_config()
+                .map(|stored| config_in_force(stored, calico)),
             scope: view.scope(),
             lock: lock(view),
             operator: OperatorPresence::Present(operator_state(state, report)),
             findings: findings(state),
             reviewed: view.unallocated.confirmed().cloned().collect(),
             gaps: gaps(view).into_iter().chain(failed_reads(state)).collect(),
-            capacity: view.survey(state.now.wall).map(Survey::into_capacity),
+            capacity: view
+                .survey(state.now.wall)
+                .map(|survey| survey.into_capacity().freeing_cooled(has_cooldown(calico))),
         }
     }
 

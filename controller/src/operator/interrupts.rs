@@ -11,12 +11,14 @@ use std::net::IpAddr;
 use std::sync::{Mutex, PoisonError};
 
 use ipam::ids::BlockCidr;
-use ipam::model::{ClusterInfo, Config};
+use ipam::model::{ClusterInfo, ClusterKind, Config};
 use ipam::store::RowEvent;
 use ipam_accounting::Time;
 use ipam_accounting::facts::Lookup;
 use ipam_accounting::inventory::Quarantine;
+use ipam_inspect::client::has_cooldown;
 use ipam_objects::Update;
+use ipam_objects::capabilities::Capabilities;
 use ipam_objects::opt_out::OptOut;
 use ipam_objects::update::{ControllerSettings, SyncState};
 
@@ -37,6 +39,7 @@ const KEPT: usize = 256 * 1024;
 struct Premises {
     config: Option<Result<Config, String>>,
     cluster: Option<Result<ClusterInfo, String>>,
+    calico: Capabilities,
     settings: Option<ControllerSettings>,
     annotated: OptOutAnnotations,
     /// Quarantined objects, without handles.
@@ -50,10 +53,18 @@ impl Premises {
         Self {
             config,
             cluster,
+            calico: view.capabilities().clone(),
             settings: view.settings(),
             annotated: view.annotated.clone(),
             holds: view.cache.holds.without_handles(),
         }
+    }
+
+    /// Returns whether Calico has gained or lost the cooldown.
+    fn changes_cooldown(&self, event: &RowEvent<ClusterKind>) -> bool {
+        let mut calico = self.calico.clone();
+        calico.apply(event);
+        has_cooldown(&calico) != has_cooldown(&self.calico)
     }
 
     /// Returns whether an update invalidates a plan that was made before it. `next` is the release
@@ -62,7 +73,10 @@ impl Premises {
         match update {
             Update::Config(Ok(RowEvent::Synced)) | Update::Cluster(Ok(RowEvent::Synced)) => false,
             Update::Config(update) => self.config != content(update),
-            Update::Cluster(update) => self.cluster != content(update),
+            Update::Cluster(update) => {
+                self.cluster != content(update)
+                    || update.as_ref().is_ok_and(|e| self.changes_cooldown(e))
+            }
             Update::Settings(settings) => self.settings != *settings,
             Update::OptOut(watched, name, says) => {
                 says.as_ref().is_some_and(OptOut::holds)

@@ -7,6 +7,7 @@ use ipam::error::chain;
 use ipam::model::Config;
 use ipam::{Clock, Datastore, Ipam};
 use ipam_accounting::inventory::UNKNOWN_NODE;
+use ipam_inspect::client::has_cooldown;
 use ipnet::IpNet;
 use tracing::Instrument as _;
 use tracing::field::Empty;
@@ -150,7 +151,10 @@ impl<S: Datastore, C: Clock, L: Recheck, P: ExecutionGuard> Pass<'_, S, C, L, P>
         // One list of handles serves all batches of this pass, and the next passes.
         let planned = plan.actions.iter().flat_map(Action::leaks);
         known.expect(planned.chain(&plan.soon).map(Leaked::release).collect());
-        let ipam = &self.ipam.with_cooldown_collection(policy.in_step);
+        let ipam = &self
+            .ipam
+            .with_cooldown_collection(policy.in_step)
+            .beside_calico_with_cooldown(has_cooldown(self.view.capabilities()));
         self.guard.step("executing");
         let executor = Executor {
             view: self.view,

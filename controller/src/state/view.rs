@@ -13,6 +13,7 @@ use ipam_accounting::facts::Lookup;
 use ipam_accounting::inventory::Dirty;
 use ipam_accounting::set::overlap;
 use ipam_accounting::{Evidence as _, Inventory, Time, Verdict, judge};
+use ipam_inspect::client::{config_in_force, has_cooldown};
 use ipam_inspect::named_pools::NamedPools;
 use ipam_objects::capabilities::{Capabilities, Feature};
 use ipam_objects::opt_out::OptOut;
@@ -232,8 +233,12 @@ impl View {
             }
             Update::Cluster(cluster) => {
                 self.cluster = content(cluster);
+                let had_cooldown = has_cooldown(&self.capabilities);
                 if let Ok(event) = cluster {
                     self.capabilities.apply(event);
+                }
+                if has_cooldown(&self.capabilities) != had_cooldown {
+                    self.cache.mark_all();
                 }
                 if let Ok(RowEvent::Put(row)) = cluster {
                     self.lock_reason = ClusterDetails::of(row).lock_reason;
@@ -453,7 +458,7 @@ impl View {
     /// The reason of the first closed gate.
     pub fn gate(&self) -> Result<Config, NotReady> {
         Gate::ALL.into_iter().try_for_each(|gate| self.at(gate))?;
-        self.ipam_config()
+        Ok(config_in_force(self.ipam_config()?, &self.capabilities))
     }
 
     fn ipam_config(&self) -> Result<Config, NotReady> {

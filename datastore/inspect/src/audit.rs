@@ -9,6 +9,7 @@ use ipam_objects::capabilities::{Capabilities, Feature};
 use ipam_objects::wire::Encapsulation;
 
 use crate::assigner::installation;
+use crate::client::{has_cooldown, like_plugin};
 use crate::named_pools::{NamedPools, NamespaceRoom};
 
 /// Returns those of [`all_findings`] that have a [`FindingKind`](ipam::audit::FindingKind).
@@ -38,6 +39,7 @@ pub fn all_findings(
     let mut installation = installation(cache, calico, hints, &snapshot.pools);
     installation.config = config;
     installation.takes_over = calico.has(Feature::EmptyBlockTakeOver);
+    installation.lacks_cooldown = !has_cooldown(calico);
     installation.tunnel_pools = tunnel_pools(&snapshot.pools);
     let mut findings = audit_all(snapshot, cache, &installation, now);
     if !named.is_empty()
@@ -45,11 +47,8 @@ pub fn all_findings(
     {
         let scope = IpamScope::of_installation(cache, snapshot.missing, &installation)
             .with_pools(cache, &snapshot.pools);
-        let mut survey = capacity
-            .with_config(installation.config.unwrap_or_default())
-            .accepting_limit_without_strict_affinity()
-            .with_take_over(installation.takes_over)
-            .survey(now);
+        let config = installation.config.unwrap_or_default();
+        let mut survey = like_plugin(capacity, config, calico).survey(now);
         let rooms = named.rooms(&mut survey, cache, &scope, &snapshot.pools);
         findings.extend(rooms.into_iter().filter_map(NamespaceRoom::into_finding));
         findings.sort();

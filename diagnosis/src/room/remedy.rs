@@ -14,18 +14,18 @@ mod wording;
 use std::collections::BTreeSet;
 
 use ipam::pools::{Family, enabled, pool_for};
-
+use ipam_inspect::client::has_cooldown;
 use ipam_objects::text::one_line;
 use ipnet::IpNet;
 
 use self::measure::{Draft, Measure, Stage};
-use self::unused::{Unused, may_be_leaked};
+use self::unused::{Unused, may_be_leaked, without_owner};
 
 use super::outcome::{Outcome, has_room_in_other_family};
 use super::shortage::Usage;
 use super::{Key, Lack, Shortage};
 use crate::trial::{Change, Setting, Trial};
-use crate::{Facts, Forecast, Step, teardown};
+use crate::{Facts, Forecast, Step, runbooks, teardown};
 
 pub(super) use self::claimants::Claimants;
 pub(crate) use self::fixed::require_strict_affinity;
@@ -150,10 +150,16 @@ impl<'a> Planner<'a> {
             self.plan.covers.push((*key).clone());
         }
         if self.cooldown_suffices(sides) {
-            let seconds = self.draft.trial.config().cooldown_seconds;
-            self.plan.steps.push(wording::wait_for_cooldown(seconds));
-            self.plan.ends_by_itself = true;
+            self.plan.ends_by_itself = has_cooldown(self.facts.calico);
+            self.plan.steps.push(if self.plan.ends_by_itself {
+                wording::wait_for_cooldown(self.draft.trial.config().cooldown_seconds)
+            } else {
+                Step::see(wording::END_COOLDOWNS, runbooks::COOLDOWN)
+            });
             return;
+        }
+        if self.own.key.lack == Lack::Full {
+            self.plan.evidence.extend(without_owner(self.facts, pools));
         }
         if self.reclaim(sides) || self.asks_for_whole_dump(sides, pools) {
             return;
@@ -207,7 +213,7 @@ impl<'a> Planner<'a> {
     }
 
     fn cooldown_suffices(&self, sides: &[Side<'_>]) -> bool {
-        self.draft.trial.config().cooldown_seconds > 0
+        sides.iter().any(|side| side.shortage.usage.cooling > 0)
             && !self.judge(&self.draft, sides).is_best
             && self.judge(&self.draft.after(Change::Cool), sides).is_best
     }

@@ -61,6 +61,7 @@ pub(crate) struct Usage {
     pub free: u128,
     pub usable: u128,
     pub reserved: u128,
+    pub cooling: u128,
 }
 
 impl Usage {
@@ -109,15 +110,15 @@ impl Key {
 
     /// Counts the addresses of the pools, which takes a pass over their blocks.
     pub(crate) fn usage(&self, facts: &Facts<'_>) -> Usage {
-        let tracker = &facts.cache.tracker;
         let mut usage = Usage::default();
         let used: BTreeSet<_> = self.pools.iter().map(String::as_str).collect();
-        for (name, pool, _) in tracker.pools() {
+        for (name, pool, _) in facts.cache.tracker.pools() {
             if used.contains(name) {
-                let counts = tracker.pool_counts(pool);
+                let counts = facts.pool_counts(pool);
                 usage.free = usage.free.saturating_add(counts.available);
                 usage.usable = usage.usable.saturating_add(counts.usable());
                 usage.reserved = usage.reserved.saturating_add(counts.reserved);
+                usage.cooling += counts.cooling;
             }
         }
         usage

@@ -9,7 +9,7 @@ use ipam::adopt::Adopt;
 use ipam::capacity::Capacity;
 use ipam::model::{Allocatable, Config, Pool};
 use ipam_accounting::set::Ranges;
-use ipam_objects::capabilities::Feature;
+use ipam_inspect::client::like_plugin;
 use ipnet::IpNet;
 
 use super::users::Protection;
@@ -21,7 +21,7 @@ use crate::placement::Host;
 /// What a step does to IPAM.
 #[derive(Clone, Debug)]
 pub(crate) enum Change {
-    /// The cooldown of all released addresses ends.
+    /// All cooling addresses become free.
     Cool,
     /// These leaks are released, and their cooldown ends.
     Release(Vec<IpAddr>),
@@ -212,7 +212,8 @@ impl Trial<'_> {
                 Change::Release(ips) if self.facts().can_simulate() => {
                     capacity.free(ips.iter().copied(), self.now());
                 }
-                Change::Release(_) | Change::Cool | Change::Configure(_) => {}
+                Change::Cool => capacity = capacity.freeing_cooled(true),
+                Change::Release(_) | Change::Configure(_) => {}
                 Change::FreeBlocks(cidrs) => {
                     let cidrs: BTreeSet<_> = cidrs.iter().collect();
                     capacity.remove_blocks(|block| cidrs.contains(&block.cidr.net()));
@@ -259,11 +260,7 @@ impl Trial<'_> {
             && block_on(ipam.adopt(&request)).is_ok()
             && let Ok(after) = block_on(Capacity::read(ipam.store(), Vec::new()))
         {
-            let takes_over = facts.calico.has(Feature::EmptyBlockTakeOver);
-            return after
-                .with_config(self.config())
-                .accepting_limit_without_strict_affinity()
-                .with_take_over(takes_over);
+            return like_plugin(after, self.config(), facts.calico);
         }
         // For a count of the room, it is enough that the addresses are not free.
         capacity.reserve(&adopted);

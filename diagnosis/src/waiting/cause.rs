@@ -144,6 +144,8 @@ pub(super) enum FixedObstacle {
     Taken,
     /// The address is in its cooldown until this time.
     Cooling(Time),
+    /// The address is in a cooldown, and this version of Calico never ends it.
+    CoolingForGood,
     OutsidePools,
     /// The address is in this pool, which does not allow the use `Workload`.
     NotForWorkloads {

@@ -14,6 +14,7 @@ use ipam::{BlockCidr, Error, Inventory, Ipam, MemStore, Time};
 use ipam_accounting::Verdict;
 use ipam_accounting::facts::OwnerClass;
 use ipam_accounting::inventory::BlockOwner;
+use ipam_inspect::client::has_cooldown;
 use ipam_objects::capabilities::checks_use_of_fixed_addresses;
 
 use super::Pod;
@@ -80,9 +81,11 @@ impl<'a> FixedAddresses<'a> {
             return Some(obstacle);
         }
         Some(match &error {
-            Error::AlreadyAssigned(_) => self
-                .end_of_cooldown(ipam.store(), ip)
-                .map_or(FixedObstacle::Taken, FixedObstacle::Cooling),
+            Error::AlreadyAssigned(_) => match self.end_of_cooldown(ipam.store(), ip) {
+                Some(end) if has_cooldown(self.facts.calico) => FixedObstacle::Cooling(end),
+                Some(_) => FixedObstacle::CoolingForGood,
+                None => FixedObstacle::Taken,
+            },
             Error::Pool(PoolError::NotInPool(_)) => FixedObstacle::OutsidePools,
             other => FixedObstacle::Refused(chain(other)),
         })

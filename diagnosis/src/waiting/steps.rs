@@ -145,6 +145,7 @@ impl FixedObstacle {
             Self::Cooling(_) => vec![Step::say(
                 "wait for the cooldown to end. The kubelet then starts the pod",
             )],
+            Self::CoolingForGood => vec![Step::see("free the address", runbooks::COOLDOWN)],
             Self::OfMachine { .. } => vec![edit_pod(
                 pod,
                 &format!(

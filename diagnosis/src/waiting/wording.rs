@@ -214,6 +214,9 @@ impl FixedObstacle {
         match self {
             Self::Taken => "will be assigned to another waiting pod".into(),
             Self::Cooling(end) => format!("is in its cooldown until {}", to_rfc3339(*end)),
+            Self::CoolingForGood => {
+                "is in a cooldown that this version of Calico never ends".into()
+            }
             Self::OutsidePools => "is not in any enabled pool".into(),
             Self::ForeignBlock { block, node } => format!(
                 "is in block {}. Strict affinity prevents node {} from using that block",

@@ -53,6 +53,10 @@ pub struct Installation {
     // Public only for the other crates of this repository.
     #[doc(hidden)]
     pub only_family: Option<Family>,
+    /// Whether Calico is too old for the cooldown, so that its plugin frees no cooling address.
+    // Public only for the other crates of this repository.
+    #[doc(hidden)]
+    pub lacks_cooldown: bool,
 }
 
 /// Names of the pools by their encapsulation.
@@ -180,7 +184,8 @@ pub(super) fn node_findings(
         capacity: capacity
             .with_config(installation.config.clone().unwrap_or_default())
             .accepting_limit_without_strict_affinity()
-            .with_take_over(installation.takes_over),
+            .with_take_over(installation.takes_over)
+            .freeing_cooled(!installation.lacks_cooldown),
         pools: PerFamily {
             v4: enabled(&snapshot.pools, Family::V4),
             v6: enabled(&snapshot.pools, Family::V6),

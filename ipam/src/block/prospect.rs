@@ -51,7 +51,7 @@ pub(crate) struct Availability {
 }
 
 /// Returns whether a cooldown that began at `since` is over; never without a cooldown.
-pub(super) fn is_over(since: Time, now: Time, cooldown: Option<TimeDelta>) -> bool {
+pub(crate) fn is_over(since: Time, now: Time, cooldown: Option<TimeDelta>) -> bool {
     cooldown.is_some_and(|cooldown| cooldown <= TimeDelta::zero() || now - since >= cooldown)
 }
 

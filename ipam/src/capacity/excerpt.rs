@@ -63,6 +63,7 @@ impl Capacity {
             blocks,
             reservations: self.reservations.clone(),
             takes_over: self.takes_over,
+            collects: self.collects,
             accepts_any_limit: self.accepts_any_limit,
             ..Self::new(rows, self.bad.clone())
         }

@@ -15,7 +15,7 @@ use self::bookmarks::Bookmarks;
 use super::{Capacity, Shortage, TrialClock};
 use crate::Ipam;
 use crate::assign::{AutoAssign, MAX_ADDRESSES};
-use crate::block::{Block, HandleCheck, ReleaseOption};
+use crate::block::{Block, HandleCheck, ReleaseOption, is_over};
 use crate::claim::CREATED_PER_READING;
 use crate::clock::{Clock as _, Time};
 use crate::ids::BlockCidr;
@@ -93,6 +93,30 @@ impl Capacity {
         };
         let is_cooling = |entry: &crate::block::Attribute| entry.released_at.is_some();
         row.value.unallocated.contains(&ordinal) || row.value.entry(ordinal).is_some_and(is_cooling)
+    }
+
+    /// Returns how many cooling addresses of a block the plugin would free at `now`, without the
+    /// reserved ones.
+    // Public only for the other crates of this repository.
+    #[doc(hidden)]
+    pub fn cooled_in(&self, block: IpNet, now: Time) -> usize {
+        let Some(row) = BlockCidr::new(block)
+            .ok()
+            .and_then(|cidr| self.blocks.get(cidr))
+        else {
+            return 0;
+        };
+        let cooldown = crate::frees_after(self.collects, &self.snapshot.config);
+        row.value
+            .allocated()
+            .filter(|(_, entry)| {
+                entry
+                    .released_at
+                    .is_some_and(|since| is_over(since, now, cooldown))
+            })
+            .filter_map(|(ordinal, _)| row.key.ip(ordinal))
+            .filter(|ip| !self.is_reserved(*ip))
+            .count()
     }
 
     /// Adds a pool, or replaces the one of this name.

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use chrono::TimeDelta;
 use ipam::audit::AddressUser;
 use ipam::model::BlockKind;
 use ipam::{BlockCidr, Use};
@@ -12,9 +11,10 @@ use ipam_accounting::facts::OwnerClass;
 use ipam_accounting::schedule::GracePeriods;
 use ipam_accounting::{Inventory, Time, Verdict};
 use ipam_client::times::{ObjectTimes, object_times};
-use ipam_diagnosis::{Step, Target};
+use ipam_diagnosis::{COOLDOWN_RUNBOOK, Step, Target};
 use ipam_inspect::adoption::pool_of;
 use ipam_inspect::by_unit::ByUnit;
+use ipam_inspect::client::has_cooldown;
 use ipam_inspect::{MOST_RELATED, shortlist};
 use ipam_objects::text::to_rfc3339;
 
@@ -173,13 +173,26 @@ impl Explainer<'_> {
     /// Adds whether IPAM would assign an address that nobody has allocated.
     fn add_availability(&self, out: &mut ExplainedAddress) {
         if let Some(released) = cooling_since(self.loaded, out.ip) {
-            return add_cooldown(out, released, self.loaded.config().cooldown(), self.now);
-        }
-        if out.block.is_some() {
+            add_cooldown(out, released);
+            out.obstacles.extend(self.obstacle_of_cooldown(released));
+        } else if out.block.is_some() {
             out.why = "the address is unallocated in its block".into();
         }
-        out.obstacles = obstacles(self.loaded, out.ip);
+        out.obstacles.extend(obstacles(self.loaded, out.ip));
         out.is_assignable = out.obstacles.is_empty();
+    }
+
+    /// Returns why the plugin does not yet free an address that was released at a time.
+    fn obstacle_of_cooldown(&self, released: Time) -> Option<String> {
+        if !has_cooldown(self.loaded.capabilities()) {
+            return Some(format!(
+                "this version of Calico never ends a cooldown (see {COOLDOWN_RUNBOOK})"
+            ));
+        }
+        let cooldown = self.loaded.config().cooldown();
+        let end = released + cooldown;
+        (!cooldown.is_zero() && end > self.now)
+            .then(|| format!("the cooldown ends at {}", to_rfc3339(end)))
     }
 
     /// Adds who uses an address that nobody has allocated.
@@ -235,7 +248,7 @@ fn describe_external(user: &AddressUser<'_>) -> Option<String> {
     }
 }
 
-fn add_cooldown(out: &mut ExplainedAddress, released: Time, cooldown: TimeDelta, now: Time) {
+fn add_cooldown(out: &mut ExplainedAddress, released: Time) {
     let verdict = Verdict::Cooling;
     out.verdict = verdict.kind();
     out.rule = Some(verdict.rule());
@@ -243,14 +256,6 @@ fn add_cooldown(out: &mut ExplainedAddress, released: Time, cooldown: TimeDelta,
     out.would_change = Some(verdict.changes());
     out.evidence
         .push(format!("released at {}", to_rfc3339(released)));
-    let end = released + cooldown;
-    out.obstacles.push(if end > now {
-        format!("the cooldown ends at {}", to_rfc3339(end))
-    } else {
-        "the cooldown has ended, and the address becomes available the next time the block is \
-         updated"
-            .into()
-    });
 }
 
 /// Returns when a cooling address was released.

@@ -213,7 +213,7 @@ pub(super) fn decide(
         loaded,
         fresh,
         circumstances,
-        cooldown: loaded.config().cooldown(),
+        cooldown: loaded.config_in_force().cooldown(),
         young: RefCell::default(),
     };
     let mut units = ByUnit::default();

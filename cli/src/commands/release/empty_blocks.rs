@@ -12,7 +12,6 @@ use std::collections::BTreeMap;
 use ipam::error::chain;
 use ipam::{BlockCidr, MonotonicClock, Owner};
 use ipam_accounting::plural::quantity;
-use ipam_inspect::client::like_calico;
 use ipam_inspect::empty_blocks::{EmptyBlock, Kept, Observed, with_marked_affinities};
 use ipam_inspect::recheck::{ClusterRecheck, node_is_absent};
 use ipam_objects::names::{affinity_name, cidr_name};
@@ -206,7 +205,7 @@ fn release(loaded: &Loaded, cluster: &ClusterClient, block: &EmptyBlock) -> Rele
         return result(block, ReleaseStatus::Refused, reason);
     }
     let conditions = block.observed.conditions();
-    let ipam = like_calico(cluster.store.clone(), loaded.clock());
+    let ipam = loaded.releasing_client(cluster.store.clone());
     let owner = Owner::Host(block.node.clone());
     match cluster.wait(ipam.release_block_affinity(&owner, cidr, conditions)) {
         Ok(done) if block.observed.is_removed_by(done) => {

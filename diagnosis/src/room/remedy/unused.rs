@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
+use ipam_accounting::facts::OwnerClass;
 use ipam_accounting::inventory::{AllocRef, Trust};
 use ipam_accounting::judge::Unknown;
 use ipam_accounting::plural::quantity;
@@ -184,6 +185,27 @@ impl<'a> Unused<'a> {
         }
         evidence
     }
+}
+
+/// Counts the allocations of pools that name no owner at all, as after an erased cooldown.
+pub(super) fn without_owner(facts: &Facts<'_>, pools: &[String]) -> Option<String> {
+    let cache = facts.cache;
+    let count = cache
+        .tracker
+        .pools()
+        .filter(|(name, ..)| pools.iter().any(|pool| pool == name))
+        .flat_map(|(_, pool, _)| cache.tracker.blocks_of(pool))
+        .filter_map(|cidr| cache.block_of(cidr))
+        .flat_map(|(_, block)| &block.slots)
+        .filter(|slot| slot.class() == OwnerClass::Unowned && slot.handle().is_none())
+        .count();
+    (count > 0).then(|| {
+        format!(
+            "{} no recorded owner, and may have been lost in a cooldown. See {}",
+            quantity(count, "address has", "addresses have"),
+            runbooks::COOLDOWN
+        )
+    })
 }
 
 /// Returns the addresses of pools that are leaked if the pods that a dump lacks do not exist.

@@ -52,6 +52,9 @@ impl Achievement {
 pub(super) const BORROWING_HELPS: &str =
     "if nothing requires strict affinity, you can turn it off instead of adding a pool";
 
+pub(super) const END_COOLDOWNS: &str =
+    "free the addresses in cooldown, which this version of Calico never does";
+
 pub(super) fn wait_for_cooldown(seconds: u32) -> Step {
     Step::say(format!(
         "wait up to {seconds} s for the cooldown of the released addresses to end"

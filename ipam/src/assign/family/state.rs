@@ -48,7 +48,7 @@ pub(super) struct Assignment<'a> {
     /// Number of claims lost to other hosts.
     pub(super) lost_claims: usize,
     /// Whether addresses whose cooldown has ended are freed.
-    pub(super) collects: bool,
+    pub(super) collects: crate::Collection,
 }
 
 impl<'a> Assignment<'a> {
@@ -58,7 +58,7 @@ impl<'a> Assignment<'a> {
         family: Family,
         lists: AssignmentLists,
         pools: Arc<QualifiedPools>,
-        collects: bool,
+        collects: crate::Collection,
     ) -> Self {
         Self {
             args,
