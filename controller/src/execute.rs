@@ -17,7 +17,7 @@ use std::net::IpAddr;
 
 use ipam::ids::{BlockCidr, Owner};
 use ipam::model::Config;
-use ipam::release::UnfinishedHandle;
+use ipam::release::{EarlierReleases, UnfinishedHandle};
 use ipam::{Clock, Datastore, Error, Ipam, KnownHandles, Outcome, Release, StoreError};
 use ipam_inspect::recheck::{LiveEvidence, node_is_absent};
 
@@ -57,6 +57,8 @@ pub struct ActionResult {
 pub struct Handles<'a> {
     /// Rows that were read in advance.
     pub known: &'a mut KnownHandles,
+    /// The handles whose counts earlier passes have left too high.
+    pub earlier: EarlierReleases<'a>,
     /// Receives the handles whose counts stay too high.
     pub unfinished: Vec<UnfinishedHandle>,
 }
@@ -263,7 +265,7 @@ impl<S: Datastore, C: Clock, L: Recheck, P: ExecutionGuard> Executor<'_, S, C, L
                 |_| true,
                 async |ipam| {
                     ipam.without_cleanup()
-                        .release_ips_resumably(&exact, rows.known)
+                        .release_ips_resumably(&exact, rows.known, &rows.earlier)
                         .await
                 },
             )

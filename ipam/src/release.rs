@@ -33,7 +33,7 @@ use self::known::Handles;
 pub use self::known::KnownHandles;
 pub use self::request::Release;
 #[doc(hidden)]
-pub use self::unfinished::{HandleProgress, UnfinishedHandle};
+pub use self::unfinished::{EarlierReleases, HandleProgress, HandleVersion, UnfinishedHandle};
 use crate::block::{Block, BlockError, BlockRelease, ReleaseOption, Released, Stale};
 use crate::block_index::BlockIndex;
 use crate::clock::{Clock, round_up};
@@ -102,7 +102,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         releases: &[Release],
         known: &mut KnownHandles,
     ) -> Result<ReleaseReport, Error> {
-        let (report, _) = self.release_all_of(releases, known, false).await?;
+        let (report, _) = self.release_all_of(releases, known, None).await?;
         Ok(report)
     }
 
@@ -111,7 +111,8 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     ///
     /// That requires the revision of each handle from before the release. So a block is not written
     /// while the store fails to answer for one of its handles, and a handle is not written while the
-    /// outcome for one of its blocks is unknown.
+    /// outcome for one of its blocks is unknown. That includes the `earlier` releases, which the
+    /// caller has yet to finish.
     ///
     /// # Errors
     /// Those of [`Ipam::release_ips`].
@@ -121,16 +122,18 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         &self,
         releases: &[Release],
         known: &mut KnownHandles,
+        earlier: &EarlierReleases<'_>,
     ) -> Result<(ReleaseReport, Vec<UnfinishedHandle>), Error> {
-        self.release_all_of(releases, known, true).await
+        self.release_all_of(releases, known, Some(earlier)).await
     }
 
     async fn release_all_of(
         &self,
         releases: &[Release],
         known: &mut KnownHandles,
-        is_resumable: bool,
+        earlier: Option<&EarlierReleases<'_>>,
     ) -> Result<(ReleaseReport, Vec<UnfinishedHandle>), Error> {
+        let is_resumable = earlier.is_some();
         let (config, pools) = try_join!(
             self.get_config(),
             self.list::<PoolKind>((), Freshness::Cached)
@@ -164,7 +167,9 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
                 add_decrements(&mut decrements, &write, row_of, &mut report);
             }
         }
-        let unfinished = self.decrement_handles(decrements, &mut report).await;
+        let unfinished = self
+            .decrement_handles(decrements, earlier, &mut report)
+            .await;
         report.blocks_kept = self.release_deselected_blocks(changed, &pools).await;
         Ok((report, unfinished))
     }
@@ -173,12 +178,17 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     async fn decrement_handles(
         &self,
         decrements: Decrements,
+        earlier: Option<&EarlierReleases<'_>>,
         report: &mut ReleaseReport,
     ) -> Vec<UnfinishedHandle> {
         let writes = decrements.into_values().map(|handle| async move {
+            // A write would end the revision from which the other addresses must be subtracted.
+            let has_others = earlier
+                .and_then(|earlier| earlier.get(&handle.version()))
+                .is_some_and(|earlier| !earlier.addresses().is_subset(&handle.addresses()));
             let error = match handle.certain_counts() {
-                Some(counts) => self.decrement_handle(handle.row(), &counts).await,
-                None => {
+                Some(counts) if !has_others => self.decrement_handle(handle.row(), &counts).await,
+                _ => {
                     let why = "the outcome of the release is unknown".into();
                     Some((handle.id().clone(), why))
                 }

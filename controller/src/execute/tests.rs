@@ -43,6 +43,7 @@ fn execute(
     };
     let mut handles = Handles {
         known: &mut KnownHandles::default(),
+        earlier: Default::default(),
         unfinished: Vec::new(),
     };
     block_on(execution.run(actions, &mut handles))

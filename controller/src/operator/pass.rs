@@ -94,6 +94,7 @@ impl<S: Datastore, C: Clock, L: Recheck, P: ExecutionGuard> Pass<'_, S, C, L, P>
             if self.ledger.unfinished.next_due().is_some() {
                 let unfinished = Arc::make_mut(&mut self.ledger.unfinished);
                 unfinished.note_emptied(&self.view.cache);
+                unfinished.skip_unreleased(&self.view.cache, now.steady);
                 finish_handles(unfinished, self.ipam, self.guard, now.steady).await;
                 report.next_due = next_due(self.view, self.ledger, now, policy);
             }
@@ -165,10 +166,12 @@ impl<S: Datastore, C: Clock, L: Recheck, P: ExecutionGuard> Pass<'_, S, C, L, P>
         };
         let mut handles = Handles {
             known,
+            earlier: self.ledger.unfinished.by_version(),
             unfinished: Vec::new(),
         };
         let results = executor.run(&plan.actions, &mut handles).await;
-        Arc::make_mut(&mut self.ledger.unfinished).add(handles.unfinished, now.steady);
+        let unfinished = handles.unfinished;
+        Arc::make_mut(&mut self.ledger.unfinished).add(unfinished, now.steady);
         results
     }
 }

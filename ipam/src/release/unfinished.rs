@@ -5,6 +5,7 @@
 //! and only from the revision that was read before the release. Any assignment since then has
 //! changed that revision.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use super::BlockWrite;
@@ -15,7 +16,7 @@ use crate::handles::lower_counts;
 use crate::ids::{BlockCidr, HandleId};
 use crate::model::{BlockKind, HandleKind};
 use crate::modify::Change;
-use crate::store::{Datastore, Row, StoreError, Table};
+use crate::store::{Datastore, Revision, Row, StoreError, Table, Uid};
 
 /// A handle that may still count addresses which a release has taken from their blocks.
 #[derive(Clone, Debug)]
@@ -25,7 +26,18 @@ pub struct UnfinishedHandle {
     parts: Vec<Part>,
 }
 
-/// The released addresses of a handle in one block.
+/// The handles that earlier releases have left unfinished.
+pub type EarlierReleases<'a> = BTreeMap<HandleVersion, &'a UnfinishedHandle>;
+
+/// One state of the row of a handle.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct HandleVersion {
+    id: HandleId,
+    uid: Uid,
+    revision: Revision,
+}
+
+/// The addresses of a handle that one write of a block releases, together or not at all.
 #[derive(Clone, Debug)]
 struct Part {
     block: BlockCidr,
@@ -81,6 +93,42 @@ impl UnfinishedHandle {
         &self.row.key
     }
 
+    /// Returns the state of the row from which the addresses are subtracted.
+    pub fn version(&self) -> HandleVersion {
+        HandleVersion {
+            id: self.row.key.clone(),
+            uid: self.row.uid.clone(),
+            revision: self.row.revision.clone(),
+        }
+    }
+
+    /// Adds the writes of a later release that has read the same [version](Self::version).
+    pub fn merge(&mut self, later: Self) {
+        for part in later.parts {
+            let is_same = |own: &&mut Part| own.block == part.block && own.ips == part.ips;
+            match self.parts.iter_mut().find(is_same) {
+                Some(own) => {
+                    own.is_answered |= part.is_answered;
+                    own.is_emptied |= part.is_emptied;
+                }
+                None => self.parts.push(part),
+            }
+        }
+    }
+
+    /// Returns the addresses that were to be released, each after its block.
+    pub fn addresses(&self) -> BTreeSet<(BlockCidr, IpAddr)> {
+        self.parts
+            .iter()
+            .flat_map(|part| part.ips.iter().map(|ip| (part.block, *ip)))
+            .collect()
+    }
+
+    /// Returns whether the store has confirmed one of the writes.
+    pub fn has_confirmed_write(&self) -> bool {
+        self.parts.iter().any(|part| part.is_answered)
+    }
+
     /// Records the blocks that were seen without allocations, so that their deletion is not taken
     /// for a loss.
     pub fn note_emptied(&mut self, is_emptied: impl Fn(BlockCidr) -> bool) {
@@ -91,20 +139,51 @@ impl UnfinishedHandle {
 }
 
 impl Part {
-    /// Returns how much to subtract from the count in `row`, given the block as it is now; `None` if
-    /// the addresses are not known to be released. The allocations of the block stay counted.
-    fn excess(&self, row: &Row<HandleKind>, block: Option<&Block>) -> Option<i64> {
-        let held = match block {
-            Some(block) => block.by_handle(&row.key),
-            None if self.is_emptied => Vec::new(),
-            None => return None,
-        };
-        if self.ips.iter().any(|ip| held.contains(ip)) {
-            return None;
+    /// Returns whether the addresses are known to be released, given their block as it is now.
+    fn is_released(&self, handle: &HandleId, block: Option<&Block>) -> bool {
+        block.map_or(self.is_emptied, |block| {
+            let held = block.by_handle(handle);
+            self.ips.iter().all(|ip| !held.contains(ip))
+        })
+    }
+}
+
+/// What the blocks show of the writes of a release.
+#[derive(Default)]
+struct Evidence {
+    /// How much to subtract for each block in which addresses were released.
+    counts: Vec<(BlockCidr, i64)>,
+    /// The other writes, without the addresses that `counts` includes.
+    waiting: Vec<Part>,
+}
+
+impl Evidence {
+    /// Adds the `parts` of one block. Each address counts once, and the allocations of the block stay
+    /// counted.
+    fn add(
+        &mut self,
+        row: &Row<HandleKind>,
+        cidr: BlockCidr,
+        parts: Vec<Part>,
+        block: Option<&Block>,
+    ) {
+        let (released, waiting): (Vec<_>, Vec<_>) = parts
+            .into_iter()
+            .partition(|part| part.is_released(&row.key, block));
+        let released: BTreeSet<IpAddr> = released.into_iter().flat_map(|part| part.ips).collect();
+        if !released.is_empty() {
+            let held = block.map_or(0, |block| block.by_handle(&row.key).len());
+            let count = row.value.blocks.get(&cidr).copied().unwrap_or(0);
+            let unbacked = count.saturating_sub(held as i64);
+            self.counts
+                .push((cidr, unbacked.clamp(0, released.len() as i64)));
         }
-        let count = row.value.blocks.get(&self.block).copied().unwrap_or(0);
-        let unbacked = count.saturating_sub(held.len() as i64);
-        Some(unbacked.clamp(0, self.ips.len() as i64))
+        for mut part in waiting {
+            part.ips.retain(|ip| !released.contains(ip));
+            if !part.ips.is_empty() {
+                self.waiting.push(part);
+            }
+        }
     }
 }
 
@@ -124,15 +203,16 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         if !current.is_some_and(|row| row.uid == before.uid && row.revision == before.revision) {
             return Ok(HandleProgress::Changed);
         }
-        let mut counts = Vec::new();
-        let mut waiting = Vec::new();
+        let mut by_block = BTreeMap::<BlockCidr, Vec<Part>>::new();
         for part in &handle.parts {
-            let block = Table::<BlockKind>::get(&self.store, &part.block).await?;
-            match part.excess(before, block.as_ref().map(|row| &row.value)) {
-                Some(excess) => counts.push((part.block, excess)),
-                None => waiting.push(part.clone()),
-            }
+            by_block.entry(part.block).or_default().push(part.clone());
         }
+        let mut evidence = Evidence::default();
+        for (cidr, parts) in by_block {
+            let block = Table::<BlockKind>::get(&self.store, &cidr).await?;
+            evidence.add(before, cidr, parts, block.as_ref().map(|row| &row.value));
+        }
+        let Evidence { counts, waiting } = evidence;
         if counts.is_empty() {
             return Ok(HandleProgress::Waiting);
         }
