@@ -130,7 +130,14 @@ impl Remedies<'_> {
                 "find out which program writes the block, and check that the node clocks are \
                  correct",
             )],
-            Cause::Index => vec![self.repair("repair the handles and block affinities")],
+            Cause::Index => {
+                let mut repair = self.repair("repair the handles and block affinities");
+                let is_of_machine = |finding: &&AnyFinding| finding.object.name.contains(".vmi.");
+                if repair.command.is_some() && findings.iter().any(is_of_machine) {
+                    repair = repair.after_checking("no virtual machine is waiting for an address");
+                }
+                vec![repair]
+            }
             Cause::EmptyBlock => vec![self.repair("delete the empty blocks when convenient")],
             Cause::IndexKept => vec![Step::say(
                 "no action is needed yet. These objects are not repaired while an opt-out covers \

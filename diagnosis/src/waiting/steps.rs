@@ -71,13 +71,7 @@ impl Cause {
             Self::MachineWithoutPool { disabled_pool, .. } => {
                 reopen_pool_of_machine(facts, disabled_pool.as_deref())
             }
-            Self::MachineHandleLeft { .. } => {
-                let repair = Step::run("delete the handle", changes::repair()).with_effect(
-                    "takes 15 minutes, because `repair` confirms the findings before changing \
-                     anything",
-                );
-                vec![facts.release_guard().apply(repair)]
-            }
+            Self::MachineHandleLeft { .. } => delete_handle_of_machine(facts),
             Self::FixedAddress { ip, obstacle } => obstacle.steps(facts, forecast, pod, *ip),
             Self::OldSandbox(ip) => release_old_sandbox(facts, pod, *ip),
             Self::SandboxesLeft { .. } => vec![
@@ -235,6 +229,19 @@ fn read_log_of_calico_node(facts: &Facts<'_>) -> Step {
          first starts",
         Command::kubectl("logs -n").value(namespace).value(object),
     )
+}
+
+fn delete_handle_of_machine(facts: &Facts<'_>) -> Vec<Step> {
+    let stop = "first stop the virtual machine. Otherwise, Calico may give it one address for \
+        each failed attempt";
+    let repair = Step::run("delete the handle", changes::repair()).with_effect(
+        "takes 15 minutes, because `repair` confirms the findings before changing anything",
+    );
+    vec![
+        Step::see(stop, runbooks::VMS),
+        facts.release_guard().apply(repair),
+        Step::say("start the virtual machine again"),
+    ]
 }
 
 fn reopen_pool_of_machine(facts: &Facts<'_>, disabled_pool: Option<&str>) -> Vec<Step> {
