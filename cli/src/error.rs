@@ -6,6 +6,9 @@ pub enum Error {
     /// The input files cannot be used.
     #[error(transparent)]
     Dump(#[from] ipam_dump::DumpError),
+    /// A signal has stopped a release.
+    #[error("the command was interrupted")]
+    Interrupted,
     /// The input files contain no IPAM objects.
     #[error(
         "the files contain no Calico IPAM objects. Create a dump with `ipamctl collect FILE`, or \

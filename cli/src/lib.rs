@@ -31,6 +31,7 @@
 //! | `pool_users` | what uses or names a pool |
 //! | `steps` | problems and their steps as text |
 //! | `user` | the name of the user, and confirmations |
+//! | `signals` | the orderly end of a release on SIGINT and SIGTERM |
 //! | [`output`] | tables, JSON and YAML |
 //! | `progress`, `watch` | progress on standard error, and repetition of a command |
 //! | [`schema`] | the JSON schema of all results |
@@ -60,6 +61,7 @@ mod progress;
 mod releasable;
 pub mod schema;
 mod settings;
+mod signals;
 pub mod snapshot;
 mod steps;
 mod target;
@@ -130,7 +132,7 @@ pub fn run(cli: &Cli) -> ExitCode {
         print(&outcome.text)?;
         Ok(outcome.problems)
     });
-    match done {
+    let status = match done {
         Ok(false) => ExitCode::SUCCESS,
         Ok(true) => PROBLEMS.into(),
         Err(e) => {
@@ -140,5 +142,7 @@ pub fn run(cli: &Cli) -> ExitCode {
             note_lines(&format!("ipamctl: {}", lines.join("\n  ")));
             FAILED.into()
         }
-    }
+    };
+    signals::die_if_interrupted();
+    status
 }

@@ -19,9 +19,10 @@ use ipam::ids::{BlockCidr, Owner};
 use ipam::model::Config;
 use ipam::release::{EarlierReleases, UnfinishedHandle};
 use ipam::{Clock, Datastore, Error, Ipam, KnownHandles, Outcome, Release, StoreError};
+use ipam_inspect::cancellation::CancellableStore;
 use ipam_inspect::recheck::{LiveEvidence, node_is_absent};
 
-use crate::execute::cancellation::{CancellableStore, Cancellation};
+use crate::execute::cancellation::Cancellation;
 use crate::execute::guard::{ExecutionGuard, PendingRelease, Refusal};
 use crate::execute::recheck::{Recheck, refusal};
 use crate::plan::{Action, Leaked, Observed};
@@ -292,7 +293,7 @@ impl<S: Datastore, C: Clock, L: Recheck, P: ExecutionGuard> Executor<'_, S, C, L
     /// action halfway, or a shutdown before its block is written.
     async fn run_to_end(
         &self,
-        action: impl AsyncFnOnce(&Ipam<CancellableStore<S>, &C>) -> ActionOutcome,
+        action: impl AsyncFnOnce(&Ipam<CancellableStore<S, Cancellation>, &C>) -> ActionOutcome,
     ) -> ActionOutcome {
         let (done, stop) = self
             .stoppable(|why| why == Refusal::NotLeader, action)
@@ -305,7 +306,7 @@ impl<S: Datastore, C: Clock, L: Recheck, P: ExecutionGuard> Executor<'_, S, C, L
     async fn stoppable<T>(
         &self,
         cancels: impl Fn(Refusal) -> bool,
-        work: impl AsyncFnOnce(&Ipam<CancellableStore<S>, &C>) -> T,
+        work: impl AsyncFnOnce(&Ipam<CancellableStore<S, Cancellation>, &C>) -> T,
     ) -> (T, Cancellation) {
         let stop = Cancellation::default();
         let ipam = stop.over(self.ipam);

@@ -10,6 +10,7 @@
 //! * The write takes effect only on exactly the allocation that was judged.
 //! * What `--all-leaked` has chosen is released only if a second read, two minutes later, finds the
 //!   same allocation still leaked, and neither read shows its node in a mass departure.
+//! * After SIGINT or SIGTERM, no further block is written, and what was released is recorded.
 //!
 //! # Batches
 //!
@@ -37,7 +38,7 @@ use std::time::Duration;
 use chrono::TimeDelta;
 use clap::{ArgGroup, Args};
 use ipam::error::chain;
-use ipam::{KnownHandles, MonotonicClock, Outcome as Released, Release};
+use ipam::{ErrorClass, KnownHandles, MonotonicClock, Outcome as Released, Release};
 use ipam_accounting::plural::quantity;
 use ipam_inspect::recheck::LiveEvidence;
 use ipam_objects::text::duration;
@@ -53,6 +54,7 @@ use crate::checked::FilterArgs;
 use crate::checked::report::LeakedHandle;
 use crate::opt_outs::OptOutArgs;
 use crate::output::{CommandResult, OutputArgs, OutputFormat, Screen, note, note_lines};
+use crate::signals::{interruptible, is_interrupted};
 use crate::snapshot::{ClusterClient, Loaded, NotJudged};
 use crate::user::confirmed;
 
@@ -253,7 +255,7 @@ pub(crate) fn run(args: &ReleaseArgs) -> Result<CommandResult, Error> {
     ) {
         // The results so far must not be lost.
         let done = results.len() - kept;
-        let why = format!("not released: {}", chain(&e));
+        let why = not_released(&e);
         let rest = candidates.iter().skip(done);
         results.extend(rest.map(|c| ReleaseResult::for_candidate(c, ReleaseStatus::Failed, &why)));
         results.extend(
@@ -305,6 +307,7 @@ fn release_all(
     let mut known = KnownHandles::default();
     let mut batches = candidates.chunks(BATCH).peekable();
     while let Some(batch) = batches.next() {
+        require_uninterrupted()?;
         if !is_recent {
             let is_last = batches.peek().is_none();
             // The handles come after the last batch, and are judged by the stored rows.
@@ -322,10 +325,31 @@ fn release_all(
         events.record(cluster_of(&loaded)?, &of_batch);
         results.extend(of_batch);
     }
+    require_uninterrupted()?;
     let of_handles = reports::release_handles(&loaded, handles)?;
     events.record(cluster_of(&loaded)?, &of_handles);
     results.extend(of_handles);
     Ok(())
+}
+
+fn require_uninterrupted() -> Result<(), Error> {
+    if is_interrupted() {
+        return Err(Error::Interrupted);
+    }
+    Ok(())
+}
+
+fn not_released(why: &Error) -> String {
+    format!("not released: {}", chain(why))
+}
+
+/// Returns the reason for a call of the library that has failed.
+fn failure(e: &ipam::Error) -> String {
+    if e.class() == ErrorClass::Cancelled {
+        not_released(&Error::Interrupted)
+    } else {
+        chain(e)
+    }
 }
 
 fn cluster_of(loaded: &Loaded) -> Result<&ClusterClient, Error> {
@@ -374,9 +398,12 @@ fn release_batch(
     let (candidates, mut results) =
         partition_decisions(decide(loaded, &fresh, &wanted, circumstances));
     let exact: Vec<Release> = candidates.iter().map(Candidate::release).collect();
-    let ipam = loaded.releasing_client(cluster.store.clone());
+    let ipam = loaded.releasing_client(interruptible(cluster.store.clone()));
     let ipam = ipam.without_cleanup();
-    let report = cluster.wait(ipam.release_ips_with_handles(&exact, known))?;
+    let report = match cluster.wait(ipam.release_ips_with_handles(&exact, known)) {
+        Err(e) if e.class() == ErrorClass::Cancelled => return Err(Error::Interrupted),
+        report => report?,
+    };
     for (handle, error) in &report.handles_behind {
         note(format_args!(
             "note: the address count of handle {handle} could not be updated ({error})"
@@ -393,7 +420,7 @@ fn release_batch(
                 ReleaseStatus::Refused,
                 "the address was allocated again in the meantime".into(),
             ),
-            Some(Released::Failed(e)) => (ReleaseStatus::Failed, chain(e)),
+            Some(Released::Failed(e)) => (ReleaseStatus::Failed, failure(e)),
             Some(Released::Unknown(e)) => (
                 ReleaseStatus::Failed,
                 format!("the address may have been released: {}", chain(e)),

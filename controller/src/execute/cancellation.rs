@@ -1,8 +1,5 @@
-//! A datastore whose requests can be cancelled between two writes.
-//!
-//! One call of the library may write many objects, which takes long on a slow API server. When the
-//! operator loses leadership, or learns of a change that the plan did not allow for, the remaining
-//! writes must not happen. A cancelled write has a definite outcome: nothing was written.
+//! Cancels the requests of an action when the operator loses leadership, or learns of a change that
+//! the plan did not allow for.
 //!
 //! The handles and affinities of a block that was already written are the exception, also at a
 //! shutdown. They are finished for as long as the replica leads.
@@ -10,9 +7,8 @@
 use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use ipam::model::{AffinityKind, BlockKind, HandleKind};
-use ipam::store::{Freshness, Kind, Listing, Row, Scanned, StoreError, Table};
 use ipam::{Clock, Datastore, Error, ErrorClass, Ipam};
+use ipam_inspect::cancellation::{CancellableStore, Canceller, Phase};
 
 use crate::execute::guard::{ExecutionGuard, Refusal};
 
@@ -23,8 +19,6 @@ pub(crate) struct Cancellation(Arc<Mutex<State>>);
 #[derive(Debug, Default)]
 struct State {
     why: Option<Refusal>,
-    /// Whether a block was written. Its handles and its affinity may then be out of date.
-    wrote_block: bool,
     /// Whether another replica may be the leader by now.
     is_deposed: bool,
 }
@@ -49,11 +43,8 @@ impl Cancellation {
     pub(crate) fn over<'a, S: Datastore, C: Clock>(
         &self,
         ipam: &'a Ipam<S, C>,
-    ) -> Ipam<CancellableStore<S>, &'a C> {
-        ipam.with_store(CancellableStore {
-            store: ipam.store().clone(),
-            stop: self.clone(),
-        })
+    ) -> Ipam<CancellableStore<S, Self>, &'a C> {
+        ipam.with_store(CancellableStore::new(ipam.store().clone(), self.clone()))
     }
 
     /// Runs `work`, which uses a [`CancellableStore`] of this cancellation, and cancels the store
@@ -79,72 +70,14 @@ impl Cancellation {
     }
 }
 
-/// A datastore that forwards requests until it is cancelled. Reads are cancelled too: on a server
-/// that hangs, the remaining reads of a library call would block a pass for many minutes.
-#[derive(Clone, Debug)]
-pub(crate) struct CancellableStore<S> {
-    store: S,
-    stop: Cancellation,
-}
-
-impl<S> CancellableStore<S> {
-    fn check<K: Kind>(&self) -> Result<(), StoreError> {
-        let state = self.stop.state();
-        let follows_block = [HandleKind::NAME, AffinityKind::NAME].contains(&K::NAME);
-        let is_finishing = follows_block && state.wrote_block && !state.is_deposed;
-        if state.why.is_none() || is_finishing {
-            Ok(())
-        } else {
-            Err(StoreError::Cancelled)
+impl Canceller for Cancellation {
+    fn phase(&self) -> Phase {
+        let state = self.state();
+        match state.why {
+            None => Phase::Running,
+            Some(_) if state.is_deposed => Phase::Stopped,
+            Some(_) => Phase::Finishing,
         }
-    }
-
-    fn check_write<K: Kind>(&self) -> Result<(), StoreError> {
-        self.check::<K>()?;
-        self.stop.state().wrote_block |= K::NAME == BlockKind::NAME;
-        Ok(())
-    }
-}
-
-impl<K: Kind, S: Table<K>> Table<K> for CancellableStore<S> {
-    async fn get(&self, key: &K::Key) -> Result<Option<Row<K>>, StoreError> {
-        self.check::<K>()?;
-        self.store.get(key).await
-    }
-
-    async fn list(&self, select: &K::Select, fresh: Freshness) -> Result<Listing<K>, StoreError> {
-        self.check::<K>()?;
-        self.store.list(select, fresh).await
-    }
-
-    async fn create(&self, key: &K::Key, value: K::Value) -> Result<Row<K>, StoreError> {
-        self.check_write::<K>()?;
-        self.store.create(key, value).await
-    }
-
-    async fn update(&self, row: Row<K>) -> Result<Row<K>, StoreError> {
-        self.check_write::<K>()?;
-        self.store.update(row).await
-    }
-
-    async fn delete(&self, row: &Row<K>) -> Result<(), StoreError> {
-        self.check_write::<K>()?;
-        self.store.delete(row).await
-    }
-
-    async fn scan(&self, each: &mut (dyn FnMut(Scanned<K>) + Send)) -> Result<(), StoreError> {
-        self.check::<K>()?;
-        self.store.scan(each).await
-    }
-
-    async fn half_deleted_row(&self, key: &K::Key) -> Result<Option<Row<K>>, StoreError> {
-        self.check::<K>()?;
-        self.store.half_deleted_row(key).await
-    }
-
-    async fn purge(&self, row: &Row<K>) -> Result<(), StoreError> {
-        self.check_write::<K>()?;
-        self.store.purge(row).await
     }
 }
 
@@ -152,23 +85,34 @@ impl<K: Kind, S: Table<K>> Table<K> for CancellableStore<S> {
 mod tests {
     use futures::executor::block_on;
     use ipam::model::{BlockKind, ConfigKind, HandleKind};
+    use ipam::store::{Freshness, StoreError, Table};
     use ipam::{Block, Config, Handle, HandleId, MemStore};
 
     use super::*;
     use crate::execute::tests::Halting;
 
-    fn stopped(why: Refusal) -> (MemStore, CancellableStore<MemStore>) {
+    fn stopped(
+        why: Refusal,
+    ) -> (
+        MemStore,
+        Cancellation,
+        CancellableStore<MemStore, Cancellation>,
+    ) {
         let store = MemStore::new();
         let stop = Cancellation::default();
         stop.state().why = Some(why);
-        (store.clone(), CancellableStore { store, stop })
+        (
+            store.clone(),
+            stop.clone(),
+            CancellableStore::new(store, stop),
+        )
     }
 
     #[test]
     fn cancelled_store_refuses_reads_and_writes() {
         for why in [Refusal::NotLeader, Refusal::Outdated] {
-            let (store, stopped) = stopped(why);
-            let refused = |error: StoreError| stopped.stop.stopped(&error.into()) == Some(why);
+            let (store, stop, stopped) = stopped(why);
+            let refused = |error: StoreError| stop.stopped(&error.into()) == Some(why);
             assert!(block_on(Table::<ConfigKind>::get(&stopped, &())).is_err_and(refused));
             assert!(
                 block_on(Table::<HandleKind>::list(&stopped, &(), Freshness::Latest))
@@ -192,7 +136,7 @@ mod tests {
 
     #[test]
     fn half_deleted_rows_are_read_and_purged_unless_the_store_is_cancelled() {
-        let (store, stopped) = stopped(Refusal::Outdated);
+        let (store, stop, stopped) = stopped(Refusal::Outdated);
         let id = HandleId::new("h");
         let handle = Handle {
             id: "h".into(),
@@ -201,7 +145,7 @@ mod tests {
         let row = block_on(Table::<HandleKind>::create(&store, &id, handle)).expect("written");
         store.put(row.clone(), true);
         for (why, works) in [(Some(Refusal::Outdated), false), (None, true)] {
-            stopped.stop.state().why = why;
+            stop.state().why = why;
             let listed = block_on(Table::<HandleKind>::half_deleted(&stopped));
             let read = block_on(Table::<HandleKind>::half_deleted_row(&stopped, &id));
             let purged = block_on(Table::<HandleKind>::purge(&stopped, &row));
@@ -217,8 +161,8 @@ mod tests {
     #[test]
     fn handles_of_a_written_block_are_updated_unless_leadership_is_lost() {
         for (why, follow) in [(Refusal::Outdated, true), (Refusal::NotLeader, false)] {
-            let (_, stopped) = stopped(why);
-            stopped.stop.state().why = None;
+            let (_, stop, stopped) = stopped(why);
+            stop.state().why = None;
             let cidr = "10.0.0.0/30".parse().expect("a block");
             block_on(Table::<BlockKind>::create(
                 &stopped,
@@ -227,7 +171,7 @@ mod tests {
             ))
             .expect("written");
             let guard = Halting::new(why, || true);
-            block_on(stopped.stop.watch(&guard, |_| true, async {}));
+            block_on(stop.watch(&guard, |_| true, async {}));
             assert_eq!(
                 block_on(Table::<HandleKind>::get(&stopped, &HandleId::new("h"))).is_ok(),
                 follow

@@ -16,6 +16,7 @@
 //! | [`departures`] | when the absent nodes are a mass departure |
 //! | [`empty_blocks`] | what keeps an empty block, for the operator and `ipamctl` alike |
 //! | [`recheck`] | the last read of owners and nodes before a release |
+//! | [`cancellation`] | a store that stops between two writes |
 //! | [`adoption`] | addresses that are in use without an allocation, and their adoption |
 //! | [`opt_outs`] | objects whose addresses must not be released |
 //! | [`installed`] | the configuration files of installed operators |
@@ -35,6 +36,7 @@ mod audit;
 pub mod block_limit;
 pub mod brake;
 pub mod by_unit;
+pub mod cancellation;
 pub mod client;
 pub mod collect;
 pub mod confirm;

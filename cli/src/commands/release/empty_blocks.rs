@@ -9,7 +9,6 @@
 
 use std::collections::BTreeMap;
 
-use ipam::error::chain;
 use ipam::{BlockCidr, MonotonicClock, Owner};
 use ipam_accounting::plural::quantity;
 use ipam_inspect::empty_blocks::{EmptyBlock, Kept, Observed, with_marked_affinities};
@@ -20,9 +19,13 @@ use ipnet::IpNet;
 use super::events::Events;
 use super::refresh::Refresher;
 use super::results::table;
-use super::{ReleaseArgs, ReleaseResult, ReleaseStatus, STALE_AFTER, cluster_of, render_results};
+use super::{
+    ReleaseArgs, ReleaseResult, ReleaseStatus, STALE_AFTER, cluster_of, failure, not_released,
+    render_results, require_uninterrupted,
+};
 use crate::Error;
 use crate::output::{CommandResult, Screen, note, note_lines};
+use crate::signals::interruptible;
 use crate::snapshot::{ClusterClient, Loaded};
 use crate::user::confirmed;
 
@@ -65,7 +68,7 @@ pub(super) fn run(
     if let Err(e) = release_all(args, loaded, is_recent, &candidates, &mut results) {
         // The results so far must not be lost.
         let rest = &candidates[results.len() - kept..];
-        let why = format!("not released: {}", chain(&e));
+        let why = not_released(&e);
         results.extend(
             rest.iter()
                 .map(|block| result(block, ReleaseStatus::Failed, &why)),
@@ -155,6 +158,7 @@ fn release_all(
     let mut refresher = Refresher::new(args);
     let mut batches = candidates.chunks(BATCH).peekable();
     while let Some(batch) = batches.next() {
+        require_uninterrupted()?;
         if !is_recent {
             loaded = refresher.refresh(loaded, batches.peek().is_none())?;
             let problems = args.opt_outs.apply(&mut loaded)?;
@@ -192,6 +196,9 @@ fn release_batch(
 
 /// Reads the node of a block again, and releases the block if the node is still absent.
 fn release(loaded: &Loaded, cluster: &ClusterClient, block: &EmptyBlock) -> ReleaseResult {
+    if let Err(e) = require_uninterrupted() {
+        return result(block, ReleaseStatus::Failed, not_released(&e));
+    }
     let cidr = match BlockCidr::new(block.cidr) {
         Ok(cidr) => cidr,
         Err(e) => return result(block, ReleaseStatus::Refused, e.to_string()),
@@ -205,13 +212,13 @@ fn release(loaded: &Loaded, cluster: &ClusterClient, block: &EmptyBlock) -> Rele
         return result(block, ReleaseStatus::Refused, reason);
     }
     let conditions = block.observed.conditions();
-    let ipam = loaded.releasing_client(cluster.store.clone());
+    let ipam = loaded.releasing_client(interruptible(cluster.store.clone()));
     let owner = Owner::Host(block.node.clone());
     match cluster.wait(ipam.release_block_affinity(&owner, cidr, conditions)) {
         Ok(done) if block.observed.is_removed_by(done) => {
             result(block, ReleaseStatus::Released, reason(block))
         }
         Ok(_) | Err(ipam::Error::NotEmpty(_) | ipam::Error::Conflict) => changed(block),
-        Err(e) => result(block, ReleaseStatus::Failed, chain(&e)),
+        Err(e) => result(block, ReleaseStatus::Failed, failure(&e)),
     }
 }

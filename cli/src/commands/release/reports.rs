@@ -5,7 +5,6 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 use ipam::audit::{Finding, FindingKind, ObjectName};
-use ipam::error::chain;
 use ipam::model::{ClusterKind, HandleKind};
 use ipam::repair::Repaired;
 use ipam::{Clock as _, HandleId, Row};
@@ -16,10 +15,11 @@ use ipam_objects::text::ip;
 use ipam_objects::wire::ClusterDetails;
 
 use super::candidates::{Expected, Identity};
-use super::{ReleaseResult, ReleaseStatus, Wanted};
+use super::{ReleaseResult, ReleaseStatus, Wanted, failure};
 use crate::Error;
 use crate::checked::report::{LeakedHandle, Report, read_report, version};
 use crate::output::note;
+use crate::signals::interruptible;
 use crate::snapshot::Loaded;
 
 impl LeakedHandle {
@@ -243,7 +243,7 @@ pub(super) fn release_handles(
         return Ok(Vec::new());
     };
     let findings = loaded.findings(loaded.clock().now())?;
-    let ipam = like_calico(cluster.store.clone(), loaded.clock());
+    let ipam = like_calico(interruptible(cluster.store.clone()), loaded.clock());
     let results = handles.iter().map(|handle| {
         if is_opted_out(loaded, handle) {
             return handle.result(ReleaseStatus::Refused, OPTED_OUT);
@@ -260,7 +260,7 @@ pub(super) fn release_handles(
                 ReleaseStatus::Refused,
                 "the handle has changed in the meantime",
             ),
-            Err(e) => handle.result(ReleaseStatus::Failed, chain(&e)),
+            Err(e) => handle.result(ReleaseStatus::Failed, failure(&e)),
         }
     });
     Ok(results.collect())
