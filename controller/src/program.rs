@@ -405,6 +405,11 @@ fn run_on_dumps(run: &RunArgs, mut setup: Setup) -> anyhow::Result<()> {
     for note in &session.dump.notes {
         tell(&format!("note: {}", escape_controls(note)));
     }
+    anyhow::ensure!(
+        !session.is_empty(),
+        "the files contain no Kubernetes objects. Create a dump with `ipamctl collect FILE`"
+    );
+    session.review_findings(run.now.unwrap_or_else(|| SystemClock.now()))?;
     if networks_in_files(&session.dump.requests).may_lack_pods {
         tell(&format!("note: {}", hidden_pods::UNCONFIRMED));
     }

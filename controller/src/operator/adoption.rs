@@ -200,12 +200,14 @@ impl Operator {
             return;
         }
         self.adoption.next_review = Some(now + REVIEW_INTERVAL);
-        let Some(survey) = self.due_suspects(now) else {
+        let Some(mut survey) = self.due_suspects(now) else {
             return;
         };
         let read: Vec<IpAddr> = addresses(&survey.cases).collect();
         let Some(cluster) = source.cluster() else {
             // A dump cannot be read again, and has no pod that an adoption would protect.
+            let reviewed = |case: Case| self.view.reviewed_dump.case_or(case.ip, || Some(case));
+            survey.cases = survey.cases.into_iter().filter_map(reviewed).collect();
             self.observe_suspects(&read, &survey, &mut context.observer);
             return;
         };

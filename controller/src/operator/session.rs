@@ -6,11 +6,13 @@ use std::sync::Arc;
 
 use chrono::TimeDelta;
 use futures::executor::block_on;
-use ipam::Clock;
 use ipam::audit::{AnyFinding, AuditSnapshot};
+use ipam::model::BlockKind;
+use ipam::{Clock, Kind as _, StoreError};
 use ipam_accounting::{Time, VerdictKind, judge};
 use ipam_diagnosis::Target;
 use ipam_dump::{CompleteKind, Dump, DumpError, load};
+use ipam_inspect::adoption::FindingReview;
 use ipam_inspect::client::like_calico;
 use ipam_inspect::named_pools::NamedPools;
 use ipam_objects::networks::networks_in_files;
@@ -79,6 +81,29 @@ impl Session {
             operator: Operator::new(view, config),
             feed,
         })
+    }
+
+    /// Returns whether the files have no object, and do not say that their cluster has none.
+    pub fn is_empty(&self) -> bool {
+        self.dump.counts.is_empty() && !self.dump.is_complete(BlockKind::NAME)
+    }
+
+    /// Corrects all later findings about addresses by what only their pods say, as `ipamctl` does.
+    ///
+    /// # Errors
+    /// The files cannot be read again.
+    pub fn review_findings(&mut self, now: Time) -> Result<(), StoreError> {
+        let Self { operator, feed, .. } = self;
+        operator
+            .drain(feed)
+            .expect("an in-memory store is never invalidated");
+        let time = operator.policy().server_time(Now::both(now));
+        operator.view.cache.set_time(time);
+        let findings = self.findings(now);
+        let view = &mut self.operator.view;
+        let review = FindingReview::new(&findings, &view.cache, view.missing, &view.scope());
+        view.reviewed_dump = block_on(review.read(&self.dump.store, &self.dump, &findings))?;
+        Ok(())
     }
 
     /// Returns the current inconsistencies.

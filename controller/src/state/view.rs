@@ -13,6 +13,7 @@ use ipam_accounting::facts::Lookup;
 use ipam_accounting::inventory::Dirty;
 use ipam_accounting::set::overlap;
 use ipam_accounting::{Evidence as _, Inventory, Time, Verdict, judge};
+use ipam_inspect::adoption::Reviewed;
 use ipam_inspect::client::{config_in_force, has_cooldown};
 use ipam_inspect::named_pools::NamedPools;
 use ipam_objects::capabilities::{Capabilities, Feature};
@@ -179,6 +180,9 @@ pub struct View {
     pub conflicts: Conflicts,
     /// Pods and nodes that report an address which they do not own.
     pub(crate) strangers: Strangers,
+    /// What the pods of a dump say about the users of addresses, which never changes. The findings of
+    /// a cluster are reviewed by reading it again instead.
+    pub(crate) reviewed_dump: Reviewed,
     /// Nodes that were opted out when they were last seen.
     left_opted_out: BTreeSet<String>,
     /// GUID of the only cluster in which the operator may act; empty allows any cluster.

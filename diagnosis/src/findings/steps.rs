@@ -14,7 +14,7 @@ use crate::restarts::Restart;
 use crate::room::require_strict_affinity;
 use crate::step::first_steps;
 use crate::trial::{Trial, edit_pool};
-use crate::{Affected, Command, Lock, OperatorPresence, Step, changes, cut_off, runbooks};
+use crate::{Affected, Command, Lock, Step, changes, cut_off, runbooks};
 
 /// Maximum number of addresses or nodes in one command.
 const MAX_NAMES: usize = 10;
@@ -194,13 +194,6 @@ impl Remedies<'_> {
                  checks",
             );
         }
-        let text = match self.facts.operator {
-            OperatorPresence::Present(state) if !state.enforces || !state.repairs_index => format!(
-                "{text}, which the operator does only with `mode: enforce` and \
-                 `gc.indexRepair: repair`"
-            ),
-            _ => text.into(),
-        };
         Step::run(text, changes::repair()).with_effect(
             "takes 15 minutes, because `repair` confirms the findings before changing anything",
         )

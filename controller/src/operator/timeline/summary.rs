@@ -71,15 +71,33 @@ fn totals(document: &Document) -> Vec<String> {
     let allocated = quantity(allocated, "allocated address", "allocated addresses");
 
     let mut released = quantity(releases, "leaked address", "leaked addresses");
-    let blocks = actions(ActionKind::ReleaseBlock);
+    let affinities = document
+        .events
+        .iter()
+        .filter(|event| event.is_only_affinity)
+        .count() as u64;
+    let blocks = actions(ActionKind::ReleaseBlock).saturating_sub(affinities);
     if blocks > 0 {
         let blocks = quantity(blocks, "empty address block", "empty address blocks");
         released += &format!(" and {blocks}");
     }
-    vec![
+    let mut rows = vec![
         row("Leaked", &format!("{leaked} of {allocated}")),
         row(label, &released),
-    ]
+    ];
+    if affinities > 0 {
+        let label = match document.summary.mode {
+            Mode::Enforce => "Deleted",
+            Mode::Audit => "Would delete",
+        };
+        let leftovers = quantity(
+            affinities,
+            "leftover block affinity",
+            "leftover block affinities",
+        );
+        rows.push(row(label, &leftovers));
+    }
+    rows
 }
 
 fn untouched(document: &Document) -> String {

@@ -169,12 +169,15 @@ fn action(event: &ActionEvent, departed: &BTreeSet<&str>, braked: &BTreeSet<IpAd
     let node = event.node.as_deref();
     let subject = match (event.ip, &event.block) {
         (Some(ip), _) => ip.to_string(),
+        (None, Some(block)) if event.is_only_affinity => format!("the affinity for {block}"),
         (None, Some(block)) => format!("block {block}"),
         (None, None) => format!("node {}", node.unwrap_or_default()),
     };
     let verb = match event.action {
         ActionKind::ReleaseHost if event.preview => "would clean up",
         ActionKind::ReleaseHost => "cleaned up",
+        _ if event.is_only_affinity && event.preview => "would delete",
+        _ if event.is_only_affinity => "deleted",
         _ if event.preview && event.ip.is_some_and(|ip| braked.contains(&ip)) => "would hold back",
         _ if event.preview => "would release",
         _ => "released",

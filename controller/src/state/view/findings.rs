@@ -35,7 +35,7 @@ impl View {
 
     /// Returns the findings of an audit.
     pub(crate) fn findings(&self, snapshot: &AuditSnapshot, now: Time) -> Vec<AnyFinding> {
-        all_findings(
+        let findings = all_findings(
             snapshot,
             &self.cache,
             &self.named_pools,
@@ -43,7 +43,8 @@ impl View {
             &self.hints.with_handles_of(snapshot),
             self.known_config(),
             now,
-        )
+        );
+        self.reviewed_dump.correct(findings)
     }
 
     /// Returns the conflicts that an audit of the cache would find at these addresses.
@@ -55,7 +56,8 @@ impl View {
         let pools = self.pools().cloned().collect();
         let reservations = self.room.reservations().cloned().collect();
         let scope = self.scope();
-        for finding in scope.usage_findings(&self.cache, pools, reservations, ips) {
+        let findings = scope.usage_findings(&self.cache, pools, reservations, ips);
+        for finding in self.reviewed_dump.correct(findings) {
             if let Some(ip) = address_of(&finding).filter(|ip| ips.contains(ip)) {
                 conflicts.entry(ip).or_default().push(finding);
             }
