@@ -205,6 +205,17 @@ pub trait Table<K: Kind>: Send + Sync {
         each: &mut (dyn FnMut(Scanned<K>) + Send),
     ) -> impl Future<Output = Result<(), StoreError>> + Send;
 
+    /// Does the same as [`Self::scan`], but a block or handle may lack its [`Extra`], which is most of
+    /// the work. Such a row must never be written, or its metadata and unknown fields would be lost.
+    // Public only for the other crates of this repository.
+    #[doc(hidden)]
+    fn scan_only_to_read(
+        &self,
+        each: &mut (dyn FnMut(Scanned<K>) + Send),
+    ) -> impl Future<Output = Result<(), StoreError>> + Send {
+        self.scan(each)
+    }
+
     /// Returns the rows whose deletion was begun but not finished, ordered by key.
     fn half_deleted(&self) -> impl Future<Output = Result<Vec<Row<K>>, StoreError>> + Send {
         async {

@@ -11,7 +11,7 @@ use ipam::store::{Extra, Freshness, Listing, Revision, Row, Scanned, StoreError,
 use ipam_objects::bad::QuarantinedObject;
 use ipam_objects::group::ApiGroup;
 use ipam_objects::wire::{
-    Decoded, FieldError, Wire, WireClass, WireObject, decode, decode_item, encode,
+    Decoded, FieldError, Wire, WireClass, WireObject, decode, decode_item, decode_lean, encode,
 };
 use serde_json::value::RawValue;
 use serde_json::{Map, Value, json};
@@ -78,15 +78,16 @@ impl KubeStore {
         }
     }
 
-    /// Decodes every object of a list, including half-deleted and undecodable ones.
+    /// Decodes every object of a list with `read`, including half-deleted and undecodable ones.
     async fn scanned<K: Wire>(
         &self,
         selector: Option<String>,
         limit: Option<usize>,
+        read: fn(&Self, &RawValue) -> Scanned<K>,
         f: &mut (dyn FnMut(Scanned<K>) + Send),
     ) -> Result<(), StoreError> {
         let each = &mut |item: Option<&RawValue>| {
-            f(item.map_or(Scanned::Restart, |item| self.read_item(item)))
+            f(item.map_or(Scanned::Restart, |item| read(self, item)))
         };
         let selector =
             selector.map_or(String::new(), |s| format!("&labelSelector={}", escaped(&s)));
@@ -100,6 +101,14 @@ impl KubeStore {
             Ok(decoded) if decoded.half_deleted => Scanned::HalfDeleted(decoded.row),
             Ok(decoded) => Scanned::Row(decoded.row),
             Err(bad) => Scanned::Bad(bad),
+        }
+    }
+
+    /// Does the same as [`Self::read_item`], but leaves out the `Extra` of a usual block or handle.
+    fn read_lean_item<K: Wire>(&self, item: &RawValue) -> Scanned<K> {
+        match decode_lean(item.get()) {
+            Some(lean) => Scanned::Row(lean.row),
+            None => self.read_item(item),
         }
     }
 
@@ -213,7 +222,12 @@ impl<K: Wire> Table<K> for KubeTable<WireClass> {
         };
         match self
             .store
-            .scanned::<K>(K::selector(select), limit(fresh), each)
+            .scanned::<K>(
+                K::selector(select),
+                limit(fresh),
+                KubeStore::read_item,
+                each,
+            )
             .await
         {
             Err(StoreError::NotServed(_)) if K::OPTIONAL => {}
@@ -225,7 +239,21 @@ impl<K: Wire> Table<K> for KubeTable<WireClass> {
 
     async fn scan(&self, each: &mut (dyn FnMut(Scanned<K>) + Send)) -> Result<(), StoreError> {
         self.store
-            .scanned(None, Some(small_page(K::NAME)), each)
+            .scanned(None, Some(small_page(K::NAME)), KubeStore::read_item, each)
+            .await
+    }
+
+    async fn scan_only_to_read(
+        &self,
+        each: &mut (dyn FnMut(Scanned<K>) + Send),
+    ) -> Result<(), StoreError> {
+        self.store
+            .scanned(
+                None,
+                Some(small_page(K::NAME)),
+                KubeStore::read_lean_item,
+                each,
+            )
             .await
     }
 

@@ -217,7 +217,7 @@ impl Reader<'_> {
         };
         if needs_list {
             each(Scanned::Restart);
-            store.scan(&mut each).await?;
+            store.scan_only_to_read(&mut each).await?;
         }
         for scanned in found {
             match scanned {

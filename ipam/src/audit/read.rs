@@ -121,7 +121,7 @@ async fn scan<K: Kind, T: Send>(
             restart(into);
         }
     };
-    store.scan(each).await?;
+    store.scan_only_to_read(each).await?;
     Ok(unusable)
 }
 

@@ -39,6 +39,13 @@ where
         self.table::<K>().scan(each).await
     }
 
+    async fn scan_only_to_read(
+        &self,
+        each: &mut (dyn FnMut(Scanned<K>) + Send),
+    ) -> Result<(), StoreError> {
+        self.table::<K>().scan_only_to_read(each).await
+    }
+
     async fn half_deleted_row(&self, key: &K::Key) -> Result<Option<Row<K>>, StoreError> {
         self.table::<K>().half_deleted_row(key).await
     }
