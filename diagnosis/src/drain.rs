@@ -10,6 +10,7 @@
 //! * It is not safe if all remaining pools of the same encapsulation and family lack a mode.
 //! * No command that disables the pool or restarts a pod is printed while other pools lack room
 //!   or would assign addresses that are in use, or while pods hang for an unknown reason.
+//! * No step replaces a pod that the guard of `doctor` would keep.
 //! * No step relies on a rollout that a node which is not ready keeps from ending.
 
 mod doubts;
@@ -171,7 +172,7 @@ impl Drain {
             // Commands that rest on a part of the facts could do harm.
             _ if !doubts.is_empty() => Vec::new(),
             DrainVerdict::Unknown => Vec::new(),
-            DrainVerdict::Unsafe => plan.drain(room.as_ref()),
+            DrainVerdict::Unsafe => plan.drain(room.as_ref().unwrap_or(&Elsewhere::default())),
         };
         reasons.extend(doubts.iter().chain(&unseen).map(ToString::to_string));
         reasons.extend(input.templates.doubt.clone());

@@ -22,17 +22,13 @@ use std::net::IpAddr;
 use ipam_accounting::facts::{NodeId, PodId};
 use ipam_accounting::plural::quantity;
 
-use self::successors::Obstacle;
-pub(crate) use self::successors::Successors;
+pub(crate) use self::successors::{Obstacle, Successors};
 use crate::need::Tight;
 use crate::room::Key;
 use crate::room_advice::RoomAdvice;
 use crate::step::MAX_COMMANDS;
 use crate::trial::Trial;
-use crate::{Affected, Facts, Step, changes, cut_off, rollout, runbooks, unlocking};
-
-/// Number of pods that a sentence names.
-const NAMED: usize = 3;
+use crate::{Facts, Step, changes, cut_off, rollout, runbooks, unlocking};
 
 /// Who needs another address.
 #[derive(Default)]
@@ -74,7 +70,7 @@ impl<'a> Restarts<'a> {
             facts: *facts,
             successors: protection
                 .is_some()
-                .then(|| Successors::new(facts, requests, &trial, None)),
+                .then(|| Successors::new(facts, requests, trial)),
             protection: protection.unwrap_or_default(),
             unlocking: unlocking::steps(facts),
             condition: cut_off::condition_of_replacement(facts),
@@ -160,11 +156,7 @@ impl<'a> Restarts<'a> {
             }
             steps.push(again(lack));
         }
-        steps.extend(
-            obstacles
-                .into_iter()
-                .map(|(obstacle, pods)| obstacle.step(&Affected::of(pods).phrase(NAMED))),
-        );
+        steps.extend(Obstacle::steps(obstacles));
         steps
     }
 

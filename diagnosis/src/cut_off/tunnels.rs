@@ -137,11 +137,12 @@ pub fn needed_vxlan_tunnels(
 /// the family of that pool.
 pub(crate) fn nodes_without_tunnel(
     facts: &Facts<'_>,
+    pools: &[Row<PoolKind>],
     modes: &TunnelPools,
 ) -> BTreeSet<(NodeId, Family)> {
     let mut nodes = BTreeSet::new();
     for family in FAMILIES {
-        let Some(vxlan) = VxlanPools::new(facts.calico, facts.pools, modes, family) else {
+        let Some(vxlan) = VxlanPools::new(facts.calico, pools, modes, family) else {
             continue;
         };
         let all = facts.cache.live_nodes();

@@ -1,7 +1,6 @@
 //! Whether the other pools have room for what moves, on each node.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
 
 use ipam::audit::{AnyFinding, AnyFindingKind, FindingKind, audit_pools};
 use ipam::capacity::{Capacity, Survey};
@@ -28,8 +27,8 @@ pub struct Elsewhere {
     pub shortfalls: Vec<Shortfall>,
     /// What an audit would find about the pools that take over.
     pub findings: Vec<AnyFinding>,
-    /// Addresses of these pools that are in use, and that a pod which moves could get.
-    pub(super) unprotected: Vec<IpAddr>,
+    /// The ranges of these pools.
+    pub(super) successors: Vec<IpNet>,
 }
 
 impl Elsewhere {
@@ -156,14 +155,13 @@ pub(super) fn elsewhere(
     let family = pool.family();
     let now = input.facts.now;
     let before = input.facts.capacity?;
-    let disabled = trial.after(pool.disabling());
     let mut dependent = Vec::new();
     if let Some(Harm::LastRoom(losers)) = refusal.map(|refusal| &refusal.harm) {
         dependent.extend(losers.iter().map(|loser| loser.shortfall.clone()));
     }
     let tunnels = trial.tunnel_modes();
     let needs_ipip = tunnels.ipip.contains(&pool.name) && !moves.pods.is_empty();
-    let mut placement = Placement::new(disabled.copy(), tunnels, now);
+    let mut placement = Placement::new(trial.after(pool.disabling()).copy(), tunnels, now);
 
     let for_tunnels = move_tunnels(input, pool, moves, needs_ipip, &mut placement);
     let mut room = Elsewhere::default();
@@ -208,8 +206,7 @@ pub(super) fn elsewhere(
     let placed = placement.finish();
     let successors = successors(pool, moves, &for_tunnels, &room, &placed.capacity);
     room.findings = harmful_pools(input, &successors, &placed.capacity);
-    let ranges: Vec<_> = successors.iter().map(|pool| pool.cidr).collect();
-    room.unprotected = disabled.unprotected_in(&ranges);
+    room.successors = successors.iter().map(|pool| pool.cidr).collect();
     let (of_tunnels, others) = placed
         .shortfalls
         .into_iter()

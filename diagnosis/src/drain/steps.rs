@@ -4,6 +4,7 @@
 mod closing;
 mod deletion;
 mod destination;
+mod guard;
 mod moving;
 mod unready;
 
@@ -121,18 +122,18 @@ impl<'a> Plan<'a> {
     }
 
     /// Returns the steps for a pool that cannot be deleted yet.
-    pub(super) fn drain(&self, room: Option<&Elsewhere>) -> Vec<Stage> {
-        let mut steps = room.map_or_else(Vec::new, |room| self.prepare_destination(room));
+    pub(super) fn drain(&self, room: &Elsewhere) -> Vec<Stage> {
+        let mut steps = self.prepare_destination(room);
         if steps.is_empty() {
             steps.extend(self.disabling.as_ref().err().map(Stage::refused));
         }
         if steps.is_empty() {
-            steps.extend(room.and_then(|room| self.warn_of_differences(room)));
+            steps.extend(self.warn_of_differences(room));
             let mut obstacles = Vec::from_iter(self.postpone_calico_config());
             obstacles.extend(self.investigate_hanging_pods(
                 "Do not restart anything until each waiting pod is running or has been deleted.",
             ));
-            obstacles.extend(self.harmful_rollouts());
+            obstacles.extend(self.forbid_replacements());
             // Where a restart is forbidden, the remedy ends with one, which must wait as well.
             let may_apply = |remedy: Remedy| obstacles.is_empty() || !remedy.forbids_restart();
             steps.extend(self.remedy_steps(|r| r < Remedy::TemplateAnnotation && may_apply(r)));

@@ -2,7 +2,6 @@
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::net::IpAddr;
 
 use ipam::audit::OtherIpam;
@@ -22,11 +21,14 @@ use crate::need::{Need, Tight, TunnelNeeds, usual_families};
 use crate::pending::waiting_pods;
 use crate::placement::Host;
 use crate::trial::Trial;
-use crate::{Command, Facts, Requests, Step, runbooks};
+use crate::{Affected, Command, Facts, Requests, Step, runbooks};
+
+/// Number of pods that a sentence names.
+const NAMED: usize = 3;
 
 /// Why no command ends a pod.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Obstacle {
+pub(crate) enum Obstacle {
     /// An annotation requests an address that the successor must not get, or cannot.
     FixedAddress,
     InvalidRequest,
@@ -40,12 +42,20 @@ pub(super) enum Obstacle {
     OwnsExternalAddress,
     /// The successor may get an address in a VXLAN pool, and its node has no pool for the tunnel.
     NoTunnelPool,
+    /// The successor would get no address.
+    NoRoom,
     /// Another pod of its workload waits, or IPAM fails for a cause that no object shows.
     NewPodsWait,
 }
 
 impl Obstacle {
-    pub(super) fn step(self, pods: &str) -> Step {
+    /// Returns one step for each obstacle, which names its pods.
+    pub(crate) fn steps(pods: BTreeMap<Self, Vec<&str>>) -> impl Iterator<Item = Step> {
+        pods.into_iter()
+            .map(|(obstacle, pods)| obstacle.step(&Affected::of(pods).phrase(NAMED)))
+    }
+
+    fn step(self, pods: &str) -> Step {
         let why = match self {
             Self::VirtualMachine => {
                 let text =
@@ -70,6 +80,7 @@ impl Obstacle {
                 "kubectl can delete only the mirror pod of a static pod, which keeps running"
             }
             Self::NodeNotReady => "a node that is not ready would block the replacement pod",
+            Self::NoRoom => "a replacement pod would not get an address",
             Self::OwnsExternalAddress => {
                 "the deletion would free the address of a node or Service, which must be reserved \
                  first"
@@ -85,31 +96,6 @@ impl Obstacle {
     }
 }
 
-/// Why a workload must not be rolled out. Each variant has the name of the pod concerned.
-pub(crate) enum RolloutHarm<'a> {
-    FreesSharedAddress(&'a str),
-    FreesExternalAddress(&'a str),
-    NoAddressForReplacement(&'a str),
-}
-
-impl fmt::Display for RolloutHarm<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::FreesSharedAddress(pod) => write!(
-                f,
-                "deleting pod {pod} would free an address that another pod or tunnel also uses"
-            ),
-            Self::FreesExternalAddress(pod) => write!(
-                f,
-                "deleting pod {pod} would free the address of a node or Service"
-            ),
-            Self::NoAddressForReplacement(pod) => {
-                write!(f, "the replacement for pod {pod} would not get an address")
-            }
-        }
-    }
-}
-
 /// A workload with its namespace.
 type Owner<'a> = (&'a str, &'a Workload);
 
@@ -117,6 +103,8 @@ type Owner<'a> = (&'a str, &'a Workload);
 pub(crate) struct Successors<'a> {
     facts: Facts<'a>,
     requests: Requests<'a>,
+    /// The cluster in which the successors start.
+    trial: Trial<'a>,
     usual: Vec<Family>,
     survey: RefCell<Survey>,
     groups: BTreeMap<PodId, &'a PodGroup>,
@@ -136,13 +124,7 @@ fn owner_of(group: &PodGroup) -> Option<Owner<'_>> {
 }
 
 impl<'a> Successors<'a> {
-    /// `drained` is the name of a pool that the successors no longer use.
-    pub(crate) fn new(
-        facts: &Facts<'a>,
-        requests: Requests<'a>,
-        trial: &Trial<'_>,
-        drained: Option<&str>,
-    ) -> Self {
+    pub(crate) fn new(facts: &Facts<'a>, requests: Requests<'a>, trial: Trial<'a>) -> Self {
         let mut groups = BTreeMap::new();
         let mut replicas = BTreeMap::<_, Vec<_>>::new();
         for (group, names) in requests.dump.requests.groups() {
@@ -154,16 +136,18 @@ impl<'a> Successors<'a> {
             }
         }
         let tunnels = TunnelNeeds::new(facts.pools);
+        let copy = trial.copy();
         let mut all = Self {
             facts: *facts,
             requests,
             usual: usual_families(facts),
-            survey: trial.survey().into(),
             groups,
             replicas,
             waiting: BTreeMap::new(),
-            external: trial.unreserved_external_addresses(drained),
-            without_tunnel: nodes_without_tunnel(facts, &tunnels.modes),
+            external: trial.unreserved_external_addresses(copy.pool_rows()),
+            without_tunnel: nodes_without_tunnel(facts, copy.pool_rows(), &tunnels.modes),
+            survey: copy.survey(trial.now()).into(),
+            trial,
             tunnels,
             is_copy_wrong: false,
         };
@@ -185,8 +169,10 @@ impl<'a> Successors<'a> {
         owner_of(self.groups.get(&pod)?)
     }
 
-    pub(super) fn replicas(&self, namespace: &'a str, workload: &'a Workload) -> &[PodId] {
-        &self.replicas[&(namespace, workload)]
+    pub(crate) fn replicas(&self, namespace: &'a str, workload: &'a Workload) -> &[PodId] {
+        self.replicas
+            .get(&(namespace, workload))
+            .map_or(&[], Vec::as_slice)
     }
 
     fn facts_of(&self, pod: PodId) -> Option<&'a PodFacts> {
@@ -245,11 +231,6 @@ impl<'a> Successors<'a> {
         })
     }
 
-    fn has_external_address(&self, pod: PodId) -> bool {
-        self.facts_of(pod)
-            .is_some_and(|facts| facts.ips.iter().any(|ip| self.external.contains(ip)))
-    }
-
     /// Returns whether a pod is known to have no controller. A dump without any has left them out.
     pub(super) fn is_bare(&self, pod: PodId) -> bool {
         !self.replicas.is_empty()
@@ -259,24 +240,28 @@ impl<'a> Successors<'a> {
                 .is_some_and(|group| group.workload.is_none())
     }
 
-    /// Says why a workload must not be rolled out. The caller has found room for the pods named in `placed`.
-    pub(crate) fn harm_of_rollout(
-        &self,
-        owner: Owner<'a>,
-        placed: &BTreeSet<String>,
-    ) -> Option<RolloutHarm<'a>> {
-        self.replicas.get(&owner)?.iter().find_map(|&pod| {
-            let (_, name) = self.facts.cache.pod_name(pod);
-            if self.owns_shared_address(pod) {
-                return Some(RolloutHarm::FreesSharedAddress(name));
-            }
-            if self.has_external_address(pod) {
-                return Some(RolloutHarm::FreesExternalAddress(name));
-            }
-            let is_running = !self.facts_of(pod)?.ips.is_empty() && !self.is_on_unready_node(pod);
-            (is_running && !placed.contains(name) && self.lack(pod, 1).is_some())
-                .then_some(RolloutHarm::NoAddressForReplacement(name))
-        })
+    /// Returns the harm that the replacement of a pod would do. This is the guard of every step of
+    /// `doctor` and `drain` that replaces a pod, once no address is [endangered](Trial::endangered).
+    pub(crate) fn harm(&self, pod: PodId) -> Option<Obstacle> {
+        if self.owns_shared_address(pod) {
+            Some(Obstacle::OwnsSharedAddress)
+        } else if self
+            .facts_of(pod)?
+            .ips
+            .iter()
+            .any(|ip| self.external.contains(ip))
+        {
+            Some(Obstacle::OwnsExternalAddress)
+        } else {
+            self.may_lack_tunnel(pod).then_some(Obstacle::NoTunnelPool)
+        }
+    }
+
+    /// Returns the first obstacle for a pod of a rollout whose caller has not found room for it.
+    pub(crate) fn harm_or_lack(&self, pod: PodId) -> Option<Obstacle> {
+        let is_running = !self.facts_of(pod)?.ips.is_empty() && !self.is_on_unready_node(pod);
+        let lack = || (is_running && self.lack(pod, 1).is_some()).then_some(Obstacle::NoRoom);
+        self.harm(pod).or_else(lack)
     }
 
     pub(super) fn obstacle(&self, pod: PodId) -> Option<Obstacle> {
@@ -303,9 +288,7 @@ impl<'a> Successors<'a> {
                 Obstacle::FixedAddress
             }
             _ if awaited.iter().any(|pod| self.is_on_unready_node(*pod)) => Obstacle::NodeNotReady,
-            _ if self.owns_shared_address(pod) => Obstacle::OwnsSharedAddress,
-            _ if self.has_external_address(pod) => Obstacle::OwnsExternalAddress,
-            _ if self.may_lack_tunnel(pod) => Obstacle::NoTunnelPool,
+            _ if let Some(harm) = self.harm(pod) => harm,
             _ if self.is_copy_wrong || waiting.any(|other| *other != pod) => Obstacle::NewPodsWait,
             _ => return None,
         })
@@ -384,6 +367,7 @@ impl<'a> Successors<'a> {
         });
         let host = Host::of(facts.cache, node);
         Some(needs.into_iter().map(move |need| {
+            let need = self.trial.redirected(&need);
             let room = need.room(&mut self.survey.borrow_mut(), &host);
             Tight { node, need, room }
         }))

@@ -14,7 +14,7 @@
 //! | state a missing mode of a pool | The encapsulation does not change. |
 //! | delete a pool | `drain` reports that the deletion is safe. |
 //! | change a pool annotation, start a probe pod | The pods can get addresses from the other pools. |
-//! | delete a running pod, roll out a workload | The replacement pods can get addresses. |
+//! | delete a running pod, roll out a workload | The replacement pods can get addresses, and `Successors::harm` finds nothing. |
 //! | delete a pod that is not running | The pod is not static and does not run a virtual machine. |
 
 use ipam_objects::text::escape_json;

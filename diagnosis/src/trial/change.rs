@@ -170,7 +170,7 @@ impl Trial<'_> {
     }
 
     /// Returns a need as it is once no list names a pool that the changes disable.
-    pub(super) fn redirected(&self, need: &Need) -> Need {
+    pub(crate) fn redirected(&self, need: &Need) -> Need {
         let mut need = need.clone();
         for change in &self.changes {
             if let Change::Disable { pool, successor } = change

@@ -5,8 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::IpAddr;
 
+use ipam::Row;
 use ipam::capacity::Survey;
 use ipam::capacity::by_name::serves_only_by_name;
+use ipam::model::PoolKind;
 use ipam::pools::{Family, Use};
 use ipam_accounting::facts::NodeId;
 use ipam_accounting::set::overlap;
@@ -344,13 +346,18 @@ impl Trial<'_> {
     }
 
     /// Returns the addresses in use that a new pod can get.
-    pub(super) fn endangered(&self) -> BTreeMap<IpAddr, User> {
+    pub(crate) fn endangered(&self) -> BTreeMap<IpAddr, User> {
         if self.facts().scope.of_cluster().is_some() {
             return BTreeMap::new();
         }
+        self.endangered_in(&self.pools_of_pods())
+    }
+
+    /// Returns the addresses in use that can be assigned in these ranges.
+    pub(crate) fn endangered_in(&self, nets: &[IpNet]) -> BTreeMap<IpAddr, User> {
         let copy = LazyCell::new(|| self.copy());
         self.subject
-            .users_in(&self.pools_of_pods())
+            .users_in(nets)
             .into_iter()
             .filter(|(ip, _)| copy.can_assign(*ip))
             .map(|(ip, user)| (ip, user.clone()))
@@ -410,14 +417,12 @@ impl Trial<'_> {
         self.subject.users().keys().copied()
     }
 
-    /// Returns the unreserved addresses of nodes and Services in the enabled pools, except for a pool
-    /// that is being `drained`.
-    pub(crate) fn unreserved_external_addresses(&self, drained: Option<&str>) -> BTreeSet<IpAddr> {
-        let open = self
-            .facts()
-            .pools
-            .iter()
-            .filter(|row| !row.value.disabled && drained != Some(row.key.as_str()));
+    /// Returns the unreserved addresses of nodes and Services in the enabled ones of these pools.
+    pub(crate) fn unreserved_external_addresses(
+        &self,
+        pools: &[Row<PoolKind>],
+    ) -> BTreeSet<IpAddr> {
+        let open = pools.iter().filter(|row| !row.value.disabled);
         let mut users = self.subject.users_in(&cidrs_of(open));
         users.retain(|_, user| !user.can_be_protected());
         self.unreserved(users.into_keys()).collect()
@@ -426,16 +431,5 @@ impl Trial<'_> {
     /// Returns whether a pod, a tunnel, a node or a Service uses an address in these ranges.
     pub(crate) fn has_users_in(&self, nets: &[IpNet]) -> bool {
         !self.subject.users_in(nets).is_empty()
-    }
-
-    /// Returns the addresses in these ranges that pods or tunnels use, and that can be assigned.
-    pub(crate) fn unprotected_in(&self, nets: &[IpNet]) -> Vec<IpAddr> {
-        let mut users = self.subject.users_in(nets);
-        users.retain(|_, user| user.can_be_protected());
-        if !users.is_empty() {
-            let copy = self.copy();
-            users.retain(|ip, _| copy.can_assign(*ip));
-        }
-        users.into_keys().collect()
     }
 }

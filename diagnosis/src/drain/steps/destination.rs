@@ -1,13 +1,11 @@
 //! The steps about the pools to which pods and tunnels move.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 
 use ipam::audit::AnyFinding;
 use ipam::capacity::by_name::serves_only_by_name;
 use ipam::pools::{Enabled, Family, enabled};
 use ipam_accounting::plural::quantity;
-use ipam_inspect::adoption::case_in_any_pool;
 
 use super::super::pool::Destination;
 use super::super::room::{Elsewhere, elsewhere};
@@ -16,7 +14,7 @@ use crate::need::Need;
 use crate::placement::Host;
 use crate::room::{Growth, Key, Lack};
 use crate::trial::{NewPool, Trial, model_of};
-use crate::{Affected, Command, Remedies, Step, adopt_or_doctor, runbooks};
+use crate::{Command, Remedies, Step, runbooks};
 
 /// Why the other pools cannot take all that has to move.
 #[derive(Clone, Copy)]
@@ -87,16 +85,7 @@ impl Plan<'_> {
                 .join(" ");
             steps.push(Stage::from_steps(&findings, &group.steps, ""));
         }
-        if !room.unprotected.is_empty() {
-            let description = format!(
-                "A pod that moves could get an address that is already in use but has no \
-                 allocation ({}). Protect these addresses first.",
-                Affected::of(&room.unprotected).phrase(3)
-            );
-            let case = |ip: &IpAddr| self.input.facts.case(*ip, case_in_any_pool);
-            let cases: Vec<_> = room.unprotected.iter().filter_map(case).collect();
-            steps.push(step(description, [adopt_or_doctor(&cases)]));
-        }
+        steps.extend(self.protect_addresses(room));
         if room.shortfalls.is_empty() {
             steps.extend(self.redirect_to_target(room));
         } else {

@@ -9,7 +9,6 @@ use serde_json::{Value, json};
 use super::super::residents::{Remedy, Resident, WorkloadName, rolls};
 use super::{Plan, Stage, step};
 use crate::cut_off::condition_of_replacement;
-use crate::restarts::Successors;
 use crate::{Command, Step, changes};
 
 /// Maximum number of addresses in one command.
@@ -51,33 +50,6 @@ impl<'a> Plan<'a> {
             .filter_map(|resident| Some((resident, resident.workload_name()?)))
             .filter(|(_, name)| !held.contains(name))
             .collect()
-    }
-
-    /// Returns a step for each workload whose rollout would do harm: it also ends the pods outside the pool.
-    pub(super) fn harmful_rollouts(&self) -> Vec<Stage> {
-        let facts = &self.input.facts;
-        let Some(requests) = facts.requests else {
-            return Vec::new();
-        };
-        let successors = Successors::new(facts, requests, &self.closed, Some(&self.pool.name));
-        let all =
-            [Remedy::TemplateAnnotation, Remedy::Restart].map(|remedy| self.replaceable(remedy));
-        let harmful = all.into_iter().flatten().filter_map(|(resident, name)| {
-            let harm =
-                successors.harm_of_rollout((name.namespace, name.workload), &resident.members)?;
-            let Resident {
-                kind,
-                namespace,
-                name,
-                ..
-            } = resident;
-            let description = format!(
-                "Do not restart {kind} {namespace}/{name} yet, because {harm}. Fix that problem \
-                 first."
-            );
-            Some(step(description, [Command::ipamctl("doctor")]))
-        });
-        harmful.collect()
     }
 
     fn can_roll_out(&self, name: WorkloadName<'a>) -> bool {
@@ -237,14 +209,9 @@ impl<'a> Plan<'a> {
                     pod, because a StatefulSet stops each pod before it starts the replacement.";
             }
         }
-        let replaces_pods = matches!(
-            remedy,
-            Remedy::Restart
-                | Remedy::TemplateAnnotation
-                | Remedy::DeletePods
-                | Remedy::NoController
-        );
-        if replaces_pods && let Some(condition) = condition_of_replacement(&self.input.facts) {
+        if remedy.replaces_pods()
+            && let Some(condition) = condition_of_replacement(&self.input.facts)
+        {
             description += &format!(" Before you replace a pod, make sure that {condition}.");
         }
         if remedy == Remedy::Tunnel

@@ -1,0 +1,95 @@
+//! The steps that take the place of those which would start or replace pods, if that does harm.
+
+use std::collections::BTreeMap;
+
+use ipam::pools::Use;
+use ipam_inspect::adoption::case_in_any_pool;
+
+use super::super::residents::{Remedy, Resident};
+use super::super::room::Elsewhere;
+use super::{Plan, Stage, step};
+use crate::restarts::{Obstacle, Successors};
+use crate::{Affected, Command, Step, adopt_or_doctor};
+
+impl<'a> Plan<'a> {
+    /// Returns the residents whose pods a step replaces, or asks a person to replace.
+    fn replaced(&self) -> impl Iterator<Item = &'a Resident> {
+        let all = self.residents.all.iter();
+        all.filter(|r| r.remedy.replaces_pods() || r.remedy.forbids_restart())
+    }
+
+    /// Returns a step if a pod, a tunnel or a load balancer could get an address that is in use.
+    pub(super) fn protect_addresses(&self, room: &Elsewhere) -> Option<Stage> {
+        let drained = self.trial.after(self.pool.disabling());
+        let mut users = drained.endangered_in(&room.successors);
+        // The findings cover the nodes and Services in these pools, and their steps come first.
+        users.retain(|_, user| user.can_be_protected());
+        let has_probe = !self.pool.is_closed && self.pool.allows(Use::Workload);
+        if room.findings.is_empty() && (has_probe || self.replaced().next().is_some()) {
+            users.extend(drained.endangered());
+        }
+        if users.is_empty() {
+            return None;
+        }
+        let description = format!(
+            "A pod that moves could get an address that is already in use but has no allocation \
+             ({}). Protect these addresses first.",
+            Affected::of(users.keys()).phrase(3)
+        );
+        let cases = users
+            .keys()
+            .map(|ip| self.input.facts.case(*ip, case_in_any_pool));
+        let command = match cases.collect::<Option<Vec<_>>>() {
+            Some(cases) => adopt_or_doctor(&cases),
+            None => Command::ipamctl("doctor"),
+        };
+        Some(step(description, [command]))
+    }
+
+    /// Returns a step if some pods must not be replaced. A rollout also ends those outside the pool.
+    pub(super) fn forbid_replacements(&self) -> Option<Stage> {
+        let facts = &self.input.facts;
+        let drained = self.closed.after(self.pool.disabling());
+        let successors = Successors::new(facts, facts.requests?, drained);
+        let held = self.held_workloads();
+        let mut obstacles = BTreeMap::<Obstacle, Vec<&str>>::new();
+        for resident in self.replaced() {
+            let member = |name: &String| facts.cache.pod_id(&resident.namespace, name);
+            // The drain has found room for its own pods.
+            let mut found: BTreeMap<_, _> = resident
+                .members
+                .iter()
+                .filter_map(member)
+                .map(|pod| (pod, successors.harm(pod)))
+                .collect();
+            if matches!(
+                resident.remedy,
+                Remedy::TemplateAnnotation | Remedy::Restart
+            ) && let Some(name) = resident.workload_name().filter(|name| !held.contains(name))
+            {
+                for &pod in successors.replicas(name.namespace, name.workload) {
+                    found
+                        .entry(pod)
+                        .or_insert_with(|| successors.harm_or_lack(pod));
+                }
+            }
+            for (pod, obstacle) in found {
+                if let Some(obstacle) = obstacle {
+                    obstacles
+                        .entry(obstacle)
+                        .or_default()
+                        .push(facts.cache.pod_text(pod));
+                }
+            }
+        }
+        // `doctor` reports a missing pool for tunnels only once pods are unreachable.
+        let is_diagnosed = *obstacles.keys().next()? != Obstacle::NoTunnelPool;
+        let mut steps: Vec<_> = Obstacle::steps(obstacles).collect();
+        steps.extend(is_diagnosed.then(|| Step::ask_doctor("fix that problem first")));
+        Some(Stage::from_steps(
+            "Do not restart anything yet.",
+            &steps,
+            "",
+        ))
+    }
+}
