@@ -2,13 +2,13 @@
 
 use std::cell::RefCell;
 
-use ipam_diagnosis::{Command, Problem, Step, Target, capitalized, with_short_ids};
+use ipam_diagnosis::{Command, Problem, Step, Target, capitalized, quotes_event, with_short_ids};
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::output::Screen;
 
-/// Maximum number of characters of a piece of evidence. Events begin with a long preamble.
+/// Maximum number of characters of a quoted Event. Events begin with a long preamble.
 const EVIDENCE: usize = 220;
 /// Number of words that say what a piece of evidence is about, as in `Event of shop/web-1:`.
 const LABEL_WORDS: usize = 3;
@@ -106,8 +106,10 @@ pub(crate) fn problem_text(
     let fitted = |text: &str| {
         if screen.is_wide() {
             text.to_owned()
-        } else {
+        } else if quotes_event(text) {
             shortened(&with_short_ids(text))
+        } else {
+            with_short_ids(text).to_string()
         }
     };
     if problem.affected.count > 0 {

@@ -72,6 +72,7 @@ pub use self::findings::{FindingGroup, Remedies};
 pub use self::leaks::{Fate, Forecast, LACKS_OWNER, Leak};
 pub use self::lock::{Lock, Unlock};
 pub use self::machines::stranded_machines;
+pub use self::message::quotes_event;
 pub use self::need::{Need, PodNeeds};
 pub use self::operator::OperatorPresence;
 pub use self::problem::{

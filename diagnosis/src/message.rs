@@ -102,6 +102,11 @@ pub(crate) fn other_network(error: &str) -> Option<&str> {
     Some(name.trim_matches(['"', '\\'])).filter(|name| *name != "k8s-pod-network")
 }
 
+/// Returns whether a piece of evidence quotes an Event, whose long preamble may be left out.
+pub fn quotes_event(evidence: &str) -> bool {
+    evidence.starts_with("Event")
+}
+
 /// Quotes the error of one pod as evidence for its group, whose other pods may have other errors.
 pub(crate) fn as_evidence(error: &str, namespace: &str, pod: &str, group_size: usize) -> String {
     if group_size > 1 {

@@ -32,6 +32,8 @@ pub struct Host {
     pub labels: Labels,
     /// Whether it runs Windows.
     pub windows: bool,
+    /// Whether a provider runs its pods somewhere else, without calico-node.
+    pub is_virtual: bool,
     /// Whether the node runs WireGuard for IPv4, and for IPv6.
     pub wireguard: [bool; 2],
 }
@@ -44,6 +46,7 @@ impl Host {
             name: cache.node_text(node).into(),
             labels: host.labels(),
             windows: host.windows,
+            is_virtual: host.is_virtual,
             wireguard: host.wireguard,
         })
     }
@@ -62,6 +65,11 @@ impl Host {
             name: LOAD_BALANCER.into(),
             ..Self::default()
         }
+    }
+
+    /// Returns whether it takes tunnel addresses from pools. Windows takes them from its own block.
+    pub(crate) fn needs_tunnel_pool(&self) -> bool {
+        !self.windows && !self.is_virtual
     }
 
     /// Returns the request of the node, without the numbers of addresses.

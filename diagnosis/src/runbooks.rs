@@ -4,6 +4,7 @@ pub(crate) const NO_ADDRESS: &str = "docs/runbooks.md#pods-without-an-address";
 pub(crate) const TEARDOWN: &str = "docs/runbooks.md#sandboxes-that-cannot-be-removed";
 pub(crate) const ADD_POOL: &str = "docs/runbooks.md#adding-a-pool";
 pub(crate) const TUNNEL_POOL: &str = "docs/runbooks.md#a-pool-for-vxlan-tunnels";
+pub(crate) const SPARE_TUNNEL: &str = "docs/runbooks.md#spare-tunnel-addresses";
 pub(crate) const STALE_AFFINITIES: &str = "docs/runbooks.md#stale-block-affinities";
 pub(crate) const CHANGE_POOL: &str = "docs/runbooks.md#changing-a-pool";
 pub(crate) const RESERVED_POOL: &str = "docs/runbooks.md#a-reserved-pool";

@@ -130,9 +130,9 @@ keys! {
     "gc.indexRepair" ValueKind::OneOf(&["off", "report", "repair"]), "report", live,
         Some("index-repair"),
         "Whether to report or also repair handles and affinities that do not match the blocks. \
-         With `report`, half-deleted affinities and empty blocks are still removed. `off` \
-         disables the consistency check, but address conflicts and unallocated addresses are \
-         still reported.";
+         With `report`, half-deleted affinities and half-deleted empty blocks are still removed. \
+         `off` disables the consistency check, but address conflicts and unallocated addresses \
+         are still reported.";
     "gc.auditInterval" ValueKind::Duration(span(300, 24 * HOUR)), "1h", live,
         Some("audit-interval"),
         "Interval between consistency checks, which compare handles and affinities with the \

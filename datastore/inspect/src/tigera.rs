@@ -67,8 +67,9 @@ pub fn requires_dual_stack(
     !has_single_stack_pod_since(cache, v4.max(v6), choosing)
 }
 
-/// Returns the family that new pods request, if all pools of the other one are disabled. A family
-/// whose pools are deleted does not count, because the Installation may still list them.
+/// Returns IPv4 if new pods request only that, because all IPv6 pools are disabled. Deleted pools do
+/// not count, because the Installation may still list them. Disabled IPv4 pools are never taken as
+/// intended: pods would lose the IPv4 Services, such as that of the API server.
 pub(crate) fn only_family(
     cache: &Inventory,
     calico: &Capabilities,
@@ -78,14 +79,10 @@ pub(crate) fn only_family(
         return None;
     }
     let has_pool = |family| active_pools(pools, family).next().is_some();
-    let is_disabled = |family| {
-        let mut cidrs = pools.iter().flat_map(|row| &row.value.cidr);
-        !has_pool(family) && cidrs.any(|cidr| Family::of(*cidr) == family)
-    };
-    [(Family::V4, Family::V6), (Family::V6, Family::V4)]
-        .into_iter()
-        .find(|(only, other)| has_pool(*only) && is_disabled(*other))
-        .map(|(only, _)| only)
+    let mut cidrs = pools.iter().flat_map(|row| &row.value.cidr);
+    let is_ipv6_disabled =
+        !has_pool(Family::V6) && cidrs.any(|cidr| Family::of(*cidr) == Family::V6);
+    (has_pool(Family::V4) && is_ipv6_disabled).then_some(Family::V4)
 }
 
 fn created(pool: &Row<PoolKind>) -> Option<Time> {

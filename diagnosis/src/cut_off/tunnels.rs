@@ -77,8 +77,7 @@ impl<'m> VxlanPools<'m> {
         })
     }
 
-    /// Returns the pools from which a node can take the address of its tunnel. A Windows node takes
-    /// it from its own block instead.
+    /// Returns the pools from which a node can take the address of its tunnel.
     pub(crate) fn of_node(&self, host: &Host) -> impl Iterator<Item = &Enabled> {
         let tunnel = vxlan_tunnel(self.family);
         self.for_tunnels.iter().filter(move |pool| {
@@ -91,7 +90,7 @@ impl<'m> VxlanPools<'m> {
 
     /// Returns whether a node needs a pool for its tunnel, and has none.
     fn lacks_tunnel(&self, host: &Host) -> bool {
-        !host.windows && self.of_node(host).next().is_none()
+        host.needs_tunnel_pool() && self.of_node(host).next().is_none()
     }
 
     /// Leaves out the pools for tunnels that `other` has, too.

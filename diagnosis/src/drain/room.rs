@@ -44,7 +44,6 @@ impl Elsewhere {
 }
 
 /// Returns the numbers of pods by node and by what they request once their annotations are changed.
-/// The need of the drained family comes first.
 /// Pods that would not start anyway are left out: no command replaces them.
 fn requests(
     input: &DrainInput<'_>,
@@ -68,21 +67,22 @@ fn requests(
             Some(labels) if selects => labels.clone(),
             _ => Labels::default(),
         };
-        let usual: &[Family] = if moves.dual_stack.contains(node) {
-            &FAMILIES
-        } else {
-            &[]
-        };
-        let pools = &pool.pools;
         let family = pool.family();
+        let is_dual_stack = moves.dual_stack.contains(node);
+        let mut usual = input.facts.scope.still_requested(FAMILIES.into());
+        let is_wanted = usual.contains(&family);
+        usual.retain(|_| is_dual_stack || !is_wanted);
+        let pools = &pool.pools;
         let entries = match &request {
             PodRequest::Any { pools, .. } => &pools[index_of(family)][..],
             // A pod with a fixed address needs one of any other pool.
             PodRequest::Fixed(_) | PodRequest::Unallocated(_) => &[],
         };
-        let mut needs = Need::of_request(pools, &request, &labels, usual);
-        needs.retain(|need| need.family != family);
-        needs.insert(0, Need::new(pools, family, labels, entries));
+        let mut needs = Need::of_request(pools, &request, &labels, &usual);
+        if is_wanted {
+            needs.retain(|need| need.family != family);
+            needs.push(Need::new(pools, family, labels, entries));
+        }
         *counts.entry(PodNeeds { node: *node, needs }).or_default() += count;
     }
     counts
@@ -175,13 +175,14 @@ pub(super) fn elsewhere(
         let Some(host) = Host::from_node(cache, node) else {
             continue;
         };
-        let (moving, staying) = needs.split_at(1);
+        let (moving, staying): (Vec<_>, Vec<_>) =
+            needs.into_iter().partition(|need| need.family == family);
         dependent.extend(
             staying
                 .iter()
                 .find_map(|need| other_family(&mut survey, &host, need)),
         );
-        for ip in placement.pods(&host, moving, count).ips {
+        for ip in placement.pods(&host, &moving, count).ips {
             if let Some((name, _)) = others.iter().find(|(_, cidr)| cidr.contains(&ip)) {
                 *room.pods.entry((*name).clone()).or_default() += 1;
             }

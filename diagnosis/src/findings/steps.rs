@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use ipam::audit::{AnyFinding, AnyFindingKind};
+use ipam::audit::{AnyFinding, AnyFindingKind, FindingKind};
 use ipam_accounting::Evidence as _;
 use ipam_accounting::facts::Lookup;
 use ipam_objects::wire::stored_kinds;
@@ -108,9 +108,11 @@ impl Remedies<'_> {
             Cause::StaleAffinity => self.delete_stale_affinities(findings),
             Cause::DeletedPool(family) => {
                 let restoration = || cut_off::restoration(&self.facts, *family).into_iter().collect();
-                [self.cure(cause, restoration), self.move_into_pools(findings)].concat()
+                let first = self.cure(cause, restoration);
+                let condition = (!first.is_empty()).then_some("the pool cannot be restored");
+                [first, self.move_into_pools(findings, condition)].concat()
             }
-            Cause::OutsidePools => self.move_into_pools(findings),
+            Cause::OutsidePools => self.move_into_pools(findings, None),
             Cause::PoolUnusable => first_steps(names(findings).into_iter().map(|pool| {
                 let text =
                     "correct the pool's selector if it is invalid. If the CIDR or block size is \
@@ -143,10 +145,7 @@ impl Remedies<'_> {
                 "no action is needed yet. These objects are not repaired while an opt-out covers \
                  them or while an address in their block is in use",
             )],
-            Cause::TunnelLeft => restart_calico(
-                self.holders(findings),
-                "releases the tunnel addresses that the node no longer uses",
-            ),
+            Cause::TunnelLeft => self.release_tunnel_addresses(findings),
             Cause::ServiceGone => release_unowned(findings),
             Cause::NodeNotReady => vec![Step::run(
                 "find out why the node is not ready",
@@ -171,12 +170,25 @@ impl Remedies<'_> {
             .clone()
     }
 
-    fn move_into_pools(&self, findings: &[&AnyFinding]) -> Vec<Step> {
+    fn move_into_pools(&self, findings: &[&AnyFinding], condition: Option<&str>) -> Vec<Step> {
         self.restart(Restart {
             pods: self.pods_of(findings),
             effect: "gives each replacement pod an address from an enabled pool",
+            condition,
             ..Restart::default()
         })
+    }
+
+    /// calico-node changes nothing at its start while the address that its node reports is valid.
+    fn release_tunnel_addresses(&self, findings: &[&AnyFinding]) -> Vec<Step> {
+        let unused = of_kind(findings, AnyFindingKind::Basic(FindingKind::TunnelUnused));
+        let effect = "releases the tunnel addresses that the node no longer uses";
+        let mut steps = restart_calico(self.holders(&unused), effect);
+        if unused.len() < findings.len() {
+            let text = "free the spare tunnel addresses, which a restart alone does not do";
+            steps.push(Step::see(text, runbooks::SPARE_TUNNEL));
+        }
+        steps
     }
 
     /// Returns whether the operator corrects handles and affinities by itself.
@@ -265,7 +277,7 @@ fn delete_nodes(nodes: BTreeSet<&str>) -> Vec<Step> {
     first_steps(nodes.into_iter().map(|node| {
         let delete = changes::delete_node(node);
         let that = format!(
-            "the machine behind node {node} has been permanently removed and is not just down"
+            "the machine behind node {node} has been permanently removed or renamed, and is not just down"
         );
         Step::run(format!("delete Node {node}"), delete)
             .with_effect("removes the conflict with the node that now has the same address")

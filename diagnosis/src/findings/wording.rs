@@ -226,8 +226,8 @@ fn wording(cause: &Cause) -> Option<Wording> {
             NodeNameUnknown,
             Nodes,
             Risk,
-            "node name appears in the allocations of running pods, but no such Node exists",
-            "node names appear in the allocations of running pods, but no such Nodes exist"
+            "node name appears in the allocations of pods, but no such Node exists",
+            "node names appear in the allocations of pods, but no such Nodes exist"
         ),
         Cause::BlockInvalid => wording!(
             BlockInvalid,

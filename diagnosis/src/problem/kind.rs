@@ -156,7 +156,7 @@ problem_kinds! {
     TunnelLeft = "tunnel-left",
     /// Another CNI plugin seems to serve a node.
     OtherPlugin = "other-plugin",
-    /// The allocations of running pods refer to a node that does not exist.
+    /// The allocations of pods refer to a node that does not exist.
     NodeNameUnknown = "node-name-unknown",
     /// A node is not ready, and keeps its addresses.
     NodeNotReady = "node-not-ready",

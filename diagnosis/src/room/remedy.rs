@@ -25,7 +25,7 @@ use super::outcome::{Outcome, has_room_in_other_family};
 use super::shortage::Usage;
 use super::{Key, Lack, Shortage};
 use crate::trial::{Change, Setting, Trial};
-use crate::{Facts, Forecast, Step, runbooks, teardown};
+use crate::{Facts, Forecast, Step, cut_off, runbooks, teardown};
 
 pub(super) use self::claimants::Claimants;
 pub(crate) use self::fixed::require_strict_affinity;
@@ -275,10 +275,14 @@ impl<'a> Planner<'a> {
             self.plan.steps.push(fixed::last_resort(self.facts, side));
             return;
         };
-        if matches!(side.key.lack, Lack::NoPool | Lack::Unselected)
-            || stages.iter().any(Stage::recreates_pool)
-        {
+        if stages.iter().any(Stage::recreates_pool) {
             self.note_unprotected(side);
+        } else if matches!(side.key.lack, Lack::NoPool | Lack::Unselected) {
+            self.note_unprotected(side);
+            // Another pool would not bring back the routes of the running pods.
+            self.plan
+                .steps
+                .extend(cut_off::restoration(self.facts, side.key.family));
         }
         if self.borrowing_suffices(side) {
             self.plan.evidence.push(wording::BORROWING_HELPS.into());

@@ -193,6 +193,7 @@ fn new_nodes(args: &SimulateArgs, loaded: &Loaded, old: &[(NodeId, Host)]) -> Ve
             windows: labels
                 .get("kubernetes.io/os")
                 .is_some_and(|os| os == "windows"),
+            is_virtual: false,
             name,
             labels,
             wireguard,
