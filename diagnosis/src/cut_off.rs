@@ -21,7 +21,7 @@ use ipnet::IpNet;
 use crate::facts::cidrs_of;
 use crate::{Facts, Step, runbooks};
 
-pub(crate) use self::affinities::condition_of_replacement;
+pub(crate) use self::affinities::{announced_affinity, condition_of_replacement};
 pub use self::tunnels::needed_vxlan_tunnels;
 pub(crate) use self::tunnels::{LostTunnels, VxlanPools, nodes_without_tunnel, vxlan_tunnel};
 

@@ -45,7 +45,6 @@ pub(crate) struct Shortages<'a> {
     pub trial: Trial<'a>,
     deserted: OnceCell<DesertedBlocks>,
     pub all: BTreeMap<Key, Shortage>,
-    pub tunnels: WaitingTunnels<'a>,
     /// By the names of the pools.
     usages: BTreeMap<Vec<String>, Usage>,
     /// Nodes that have room, but for fewer than [`LOW_ROOM`] pods.
@@ -56,11 +55,9 @@ impl<'a> Shortages<'a> {
     /// Asks for the next pod of each node, and of each namespace that has pools of its own.
     /// Returns `None` if the facts lack the objects for that.
     pub(crate) fn survey(facts: &Facts<'a>) -> Option<Self> {
-        let mut survey = facts.capacity?.survey(facts.observed_at());
         let mut shortages = Self {
             facts: *facts,
-            tunnels: WaitingTunnels::new(facts, &mut survey),
-            survey,
+            survey: facts.capacity?.survey(facts.observed_at()),
             trial: Trial::new(facts)?,
             deserted: OnceCell::new(),
             all: BTreeMap::new(),
@@ -353,7 +350,7 @@ impl<'a> Shortages<'a> {
                 .keys()
                 .next()
                 .is_some_and(|pods| pods.needs.iter().all(|need| need.named.is_empty()))
-            && self.tunnels.can_use(finding, &key.pools)
+            && self.trial.waiting_tunnels().can_use(finding, &key.pools)
     }
 
     pub(crate) fn plan(&self, forecast: &Forecast<'_>, side: Side<'_>) -> Plan {
@@ -362,7 +359,7 @@ impl<'a> Shortages<'a> {
             .get_or_init(|| DesertedBlocks::new(&self.facts, forecast));
         let claimants = Claimants {
             shortages: &self.all,
-            tunnels: &self.tunnels,
+            tunnels: self.trial.waiting_tunnels(),
         };
         remedy::plan(
             &self.facts,

@@ -67,7 +67,7 @@ impl<'a> RoomAdvice<'a> {
     }
 
     pub(crate) fn tunnels(&self) -> &WaitingTunnels<'a> {
-        &self.shortages.tunnels
+        self.shortages.trial.waiting_tunnels()
     }
 
     /// Returns the steps that end the borrowing of so many nodes. They add a pool `like` those of the

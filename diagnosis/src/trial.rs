@@ -47,6 +47,7 @@ use ipnet::IpNet;
 
 use self::users::{Protection, Subject, User};
 use crate::pending::{nodes_of_waiting_pods, pods_of};
+use crate::room::WaitingTunnels;
 use crate::{Facts, Step, runbooks};
 
 pub(crate) use self::change::{Change, Setting};
@@ -85,6 +86,10 @@ impl<'a> Trial<'a> {
 
     fn facts(&self) -> &Facts<'a> {
         &self.subject.facts
+    }
+
+    pub(crate) fn waiting_tunnels(&self) -> &WaitingTunnels<'a> {
+        &self.subject.tunnels
     }
 
     /// Returns the cluster after a change that has not been checked, and so has no steps.

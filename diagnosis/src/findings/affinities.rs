@@ -1,26 +1,24 @@
 //! Affinities that cut off the pods of another node's block.
 //!
-//! Under BGP, a node blackholes and announces the range of each of its affinities that is not
-//! `pending`, whoever owns the block. Nothing that is read shows whether Calico routes with BGP, so
-//! only a block in a VXLAN pool is known to be unaffected.
+//! Nothing that is read shows whether Calico routes with BGP, so only a block in a VXLAN pool is known
+//! to be unaffected.
 
 use std::collections::BTreeSet;
 
-use ipam::Owner;
 use ipam::audit::{AnyFinding, FindingKind, SubjectRow};
-use ipam_accounting::inventory::{BlockOwner, CachedBlock, RowState};
+use ipam_accounting::inventory::{BlockOwner, CachedBlock};
 use ipam_objects::names::affinity_name;
 use ipam_objects::wire::Encapsulation;
 
 use super::Remedies;
 use super::cause::address;
-use crate::cut_off::pod_at;
+use crate::cut_off::{announced_affinity, pod_at};
 use crate::step::first_steps;
 use crate::{Step, changes, unprotected};
 
 /// An affinity of an existing node for a block that another node owns.
-pub(super) struct StaleAffinity<'f, 'a> {
-    node: &'f str,
+pub(super) struct StaleAffinity<'a> {
+    node: &'a str,
     block: &'a CachedBlock,
 }
 
@@ -45,20 +43,12 @@ impl<'a> Remedies<'a> {
     }
 
     /// Returns the affinity of a finding, if it may cut pods off.
-    fn stale_affinity<'f>(&self, finding: &'f AnyFinding) -> Option<StaleAffinity<'f, 'a>> {
+    fn stale_affinity(&self, finding: &AnyFinding) -> Option<StaleAffinity<'a>> {
         let cache = self.facts.cache;
-        let SubjectRow::Affinity(Owner::Host(node), cidr) = &finding.subject.as_ref()?.row else {
-            return None;
-        };
-        let (_, block) = cache.block_of(cidr.net())?;
-        let id = cache.node_id(node).filter(|_| cache.has_node(node))?;
-        // The cache does not have half-deleted affinities.
-        let is_announced = finding.kind.basic() == Some(FindingKind::HalfDeleted)
-            || cache
-                .row_state(id, block.cidr)
-                .is_some_and(|state| state != RowState::Pending);
-        let is_harmful = is_announced
-            && matches!(block.owner, BlockOwner::Host(owner) if owner != id)
+        let (id, cidr) = announced_affinity(cache, finding)?;
+        let (_, block) = cache.block_of(cidr)?;
+        let node = cache.node_text(id);
+        let is_harmful = matches!(block.owner, BlockOwner::Host(owner) if owner != id)
             && self.pods_in(block).next().is_some()
             && !self.is_in_vxlan_pool(block);
         is_harmful.then_some(StaleAffinity { node, block })
@@ -115,7 +105,7 @@ impl<'a> Remedies<'a> {
     }
 
     /// Returns the adoption, if addresses of these blocks are in use without an allocation.
-    fn adoption_in(&self, all: &[StaleAffinity<'_, '_>]) -> Option<Step> {
+    fn adoption_in(&self, all: &[StaleAffinity<'_>]) -> Option<Step> {
         let is_in_blocks = |ip| all.iter().any(|stale| stale.block.cidr.contains(&ip));
         let findings: Vec<_> = self
             .facts

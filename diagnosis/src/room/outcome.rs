@@ -40,7 +40,11 @@ impl Outcome {
         let mut tunnels = BTreeMap::new();
         for PodNeeds { node, needs } in queue.keys() {
             let waiting = needs.iter().filter(|need| {
-                !need.is_of_tunnel() && trial.has_waiting_tunnel(*node, need.family)
+                !need.is_of_tunnel()
+                    && trial
+                        .waiting_tunnels()
+                        .nodes
+                        .contains(&(*node, need.family))
             });
             tunnels.extend(waiting.map(|need| ((*node, need.family), need)));
         }

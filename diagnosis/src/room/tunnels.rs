@@ -4,63 +4,51 @@ use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use ipam::audit::{AnyFinding, FindingKind};
-use ipam::capacity::Survey;
-use ipam_accounting::facts::TUNNEL_TYPES;
+use ipam::capacity::Capacity;
+use ipam::pools::Family;
+use ipam_accounting::facts::NodeId;
+use ipam_inspect::named_pools::cidrs_of_pools;
 
 use crate::Facts;
-use crate::need::{Tight, TunnelNeeds};
+use crate::need::{Need, Tight};
 use crate::placement::Host;
 
 /// The tunnel of each finding `tunnel-without-room`.
-pub(crate) struct WaitingTunnels<'a>(BTreeMap<&'a AnyFinding, Tight>);
+#[derive(Default)]
+pub(crate) struct WaitingTunnels<'a> {
+    by_finding: BTreeMap<&'a AnyFinding, Tight>,
+    /// Their nodes, each with the family of its tunnel.
+    pub nodes: BTreeSet<(NodeId, Family)>,
+}
 
 impl<'a> WaitingTunnels<'a> {
-    pub(super) fn new(facts: &Facts<'a>, survey: &mut Survey) -> Self {
-        let cache = facts.cache;
-        let mut by_node = BTreeMap::<_, Vec<_>>::new();
+    pub(crate) fn new(facts: &Facts<'a>, capacity: &Capacity) -> Self {
+        let mut survey = LazyCell::new(|| capacity.survey(facts.observed_at()));
+        let mut all = Self::default();
         for finding in facts.findings.unwrap_or_default() {
             if finding.kind.basic() == Some(FindingKind::TunnelWithoutRoom)
-                && let Some(key) = cache.node_id(&finding.object.name).zip(finding.family)
+                && let Some(node) = facts.cache.node_id(&finding.object.name)
+                && let Some(family) = finding.family
+                && let Ok(named) = cidrs_of_pools(facts.pools, &finding.pools)
             {
-                by_node.entry(key).or_default().push(finding);
+                let need = Need::of_tunnel(family, named);
+                let room = need.room(&mut survey, &Host::of(facts.cache, node));
+                all.nodes.insert((node, family));
+                if room.total() == 0 {
+                    all.by_finding.insert(finding, Tight { node, need, room });
+                }
             }
         }
-        let needs = LazyCell::new(|| TunnelNeeds::new(facts.pools));
-        let mut all = BTreeMap::new();
-        for ((node, family), findings) in by_node {
-            let Some(reported) = cache.node_facts(node).map(|facts| &facts.tunnels) else {
-                continue;
-            };
-            let host = Host::of(cache, node);
-            // A node gets room by releasing the earlier address of its tunnel.
-            let allocated: Vec<_> = cache
-                .allocations_of(node)
-                .filter_map(|(_, _, slot)| slot.tunnel())
-                .collect();
-            let waiting = (0..TUNNEL_TYPES.len())
-                .filter(|tunnel| reported.iter().all(|t| usize::from(t.tunnel) != *tunnel))
-                .filter(|tunnel| !allocated.contains(tunnel))
-                .filter_map(|tunnel| needs.get(&host, tunnel))
-                .filter(|need| need.family == family)
-                .map(|need| Tight {
-                    node,
-                    room: need.room(survey, &host),
-                    need,
-                })
-                .filter(|tight| tight.room.total() == 0);
-            // The audit reports the tunnels of a node in the same order.
-            all.extend(findings.into_iter().zip(waiting));
-        }
-        Self(all)
+        all
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &Tight> {
-        self.0.values()
+        self.by_finding.values()
     }
 
     /// Returns the tunnel that a finding is about.
     pub(crate) fn get(&self, finding: &AnyFinding) -> Option<&Tight> {
-        self.0.get(finding)
+        self.by_finding.get(finding)
     }
 
     /// Returns whether the tunnel of a finding can use each of these pools, so that whatever makes

@@ -329,11 +329,6 @@ impl Trial<'_> {
         losers
     }
 
-    /// Returns whether the tunnel of a node waits for an address of a family.
-    pub(crate) fn has_waiting_tunnel(&self, node: NodeId, family: Family) -> bool {
-        self.subject.waiting_tunnels().contains(&(node, family))
-    }
-
     /// Returns what the next pods of a node need of the other family, if they name no pools for it.
     pub(crate) fn other_need(&self, node: NodeId, family: Family) -> Option<&Need> {
         let (need, _) = self.subject.needs().iter().find(|(need, nodes)| {

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use ipam::adopt::Adoption;
-use ipam::audit::{AddressUser, AddressUsers, FindingKind};
+use ipam::audit::{AddressUser, AddressUsers};
 use ipam::capacity::Capacity;
 use ipam::pools::Family;
 use ipam::selector::Labels;
@@ -22,6 +22,7 @@ use crate::naming::Naming;
 use crate::need::{Need, index_of, usual_families};
 use crate::pending::nodes_of_waiting_pods;
 use crate::placement::FAMILIES;
+use crate::room::WaitingTunnels;
 
 /// What keeps IPAM from assigning the address of a user.
 #[derive(Clone, Debug)]
@@ -54,11 +55,11 @@ impl User {
 pub(super) struct Subject<'a> {
     pub facts: Facts<'a>,
     pub capacity: &'a Capacity,
+    pub tunnels: WaitingTunnels<'a>,
     /// The changes that protect the addresses in use. Each shortage may ask for them.
     pub protection: OnceCell<Vec<Change>>,
     users: OnceCell<BTreeMap<IpAddr, User>>,
     needs: OnceCell<BTreeMap<Need, BTreeSet<NodeId>>>,
-    tunnels: OnceCell<BTreeSet<(NodeId, Family)>>,
 }
 
 impl<'a> Subject<'a> {
@@ -66,10 +67,10 @@ impl<'a> Subject<'a> {
         Self {
             facts,
             capacity,
+            tunnels: WaitingTunnels::new(&facts, capacity),
             protection: OnceCell::new(),
             users: OnceCell::new(),
             needs: OnceCell::new(),
-            tunnels: OnceCell::new(),
         }
     }
 
@@ -92,23 +93,11 @@ impl<'a> Subject<'a> {
         found
     }
 
-    /// Returns the nodes whose tunnel waits for an address, each with the family.
-    pub(super) fn waiting_tunnels(&self) -> &BTreeSet<(NodeId, Family)> {
-        self.tunnels.get_or_init(|| {
-            let findings = self.facts.findings.unwrap_or_default().iter();
-            let findings =
-                findings.filter(|f| f.kind.basic() == Some(FindingKind::TunnelWithoutRoom));
-            findings
-                .filter_map(|f| self.facts.cache.node_id(&f.object.name).zip(f.family))
-                .collect()
-        })
-    }
-
     /// Returns the nodes on which a pod, or a tunnel of a family, waits for an address, each with
     /// the number of such pods. A pod counts whatever it asks for.
     pub(super) fn waiting_by_node(&self, family: Family) -> BTreeMap<&'a str, usize> {
         let cache = self.facts.cache;
-        let tunnels = self.waiting_tunnels().iter();
+        let tunnels = self.tunnels.nodes.iter();
         let tunnels = tunnels.filter(|(_, of_tunnel)| *of_tunnel == family);
         let mut waiting: BTreeMap<_, _> = tunnels
             .map(|(node, _)| (cache.node_text(*node), 0))

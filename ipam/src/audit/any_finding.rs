@@ -121,7 +121,8 @@ pub struct AnyFinding {
     pub pods: Vec<(String, String)>,
     /// The family of which addresses, blocks or pools are lacking.
     pub family: Option<Family>,
-    /// Names of other pools: those that a namespace specifies, or the pool that a pool overlaps.
+    /// Names of other pools: those that a namespace specifies, those in which a tunnel has no room,
+    /// or the pool that a pool overlaps.
     pub pools: Vec<String>,
     /// Names of further nodes: those on which a namespace has no room, or those with the same
     /// address as a node that lacks its tunnel.

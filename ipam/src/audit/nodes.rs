@@ -390,7 +390,14 @@ impl NodeCheck<'_> {
                 Some(why) => {
                     let why = self.describe_shortage(node, &request, family, &why);
                     let message = format!("cannot get its {kind} ({why})");
-                    self.add(Basic(FindingKind::TunnelWithoutRoom), node, family, message);
+                    let asked = self.pools[family]
+                        .iter()
+                        .filter(|pool| pools.contains(&pool.cidr) && pool.pool.allows(Use::Tunnel));
+                    self.findings.push(AnyFinding {
+                        family: Some(family),
+                        pools: asked.map(|pool| pool.name.clone()).collect(),
+                        ..node_finding(Basic(FindingKind::TunnelWithoutRoom), name, message)
+                    });
                 }
             }
         }
