@@ -3,6 +3,7 @@
 mod calico_controller;
 mod collected;
 mod contexts;
+mod cooldown;
 mod cut_off;
 mod fixed_addresses;
 mod following;

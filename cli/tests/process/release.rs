@@ -3,7 +3,9 @@
 
 mod all_leaked;
 mod batches;
+mod cooldown;
 mod empty_blocks;
+mod interrupted;
 mod unready_nodes;
 
 use axum::Router;

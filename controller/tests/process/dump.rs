@@ -2,6 +2,8 @@
 //! ports.
 
 use ipam_tests::dumps::file;
+use ipam_tests::lab::cluster::Cluster;
+use serde_json::json;
 
 use super::{Running, get, operator, repo};
 
@@ -34,6 +36,64 @@ fn fast_forward_prints_a_timeline() {
         "timeline.audit.txt",
         &text(&["--fast-forward", "--mode", "audit"]),
     );
+}
+
+/// Returns what `--fast-forward` prints for a cluster in a mode.
+fn timeline(cluster: &Cluster, mode: &str) -> String {
+    let list = json!({"apiVersion": "v1", "kind": "List", "items": cluster.complete().0});
+    let dump = file(&list.to_string());
+    let mut command = operator(&["run", "--fast-forward", "--complete", "Pod", "--mode", mode]);
+    let out = command
+        .arg("--load")
+        .arg(dump.path())
+        .output()
+        .expect("runs");
+    assert!(out.status.success(), "{out:?}");
+    String::from_utf8(out.stdout).expect("text")
+}
+
+fn two_nodes() -> Cluster {
+    let cluster = Cluster::new("v3.32.1").pool("p", "10.0.0.0/24");
+    cluster.node("a").node("b").used("10.0.0.0/29", "a", 1)
+}
+
+#[test]
+fn deleted_affinity_is_not_reported_as_a_released_block() {
+    let spec = json!({"cidr": "10.0.0.0/29", "node": "b", "state": "pendingDeletion"});
+    let cluster = two_nodes().calico("BlockAffinity", "b-10-0-0-0-29", spec);
+    for mode in ["enforce", "audit"] {
+        let text = timeline(&cluster, mode);
+        assert!(text.contains("the affinity for 10.0.0.0/29"), "{text}");
+        assert!(text.contains("1 leftover block affinity"), "{text}");
+        assert!(!text.contains("address block"), "{text}");
+    }
+}
+
+#[test]
+fn annotations_of_a_restored_pod_are_no_conflict() {
+    let restored = two_nodes()
+        .waiting("copy", "b")
+        .annotated("cni.projectcalico.org/podIPs", "10.0.0.0/32")
+        .with(json!({"status": {"conditions": [
+            {"type": "PodReadyToStartContainers", "status": "False"}]}}));
+    let text = timeline(&restored, "enforce");
+    assert!(!text.contains("used-twice"), "{text}");
+    let running = two_nodes().pod("copy", "b", "10.0.0.0");
+    assert!(timeline(&running, "enforce").contains("used-twice"));
+}
+
+#[test]
+fn files_without_any_object_are_an_error() {
+    for text in ["", "# nothing\n", "apiVersion: v1\nkind: List\nitems: []\n"] {
+        let dump = file(text);
+        let mut command = operator(&["run", "--fast-forward", "--load"]);
+        let out = command.arg(dump.path()).output().expect("runs");
+        assert_eq!(
+            (out.status.code(), out.stdout.len()),
+            (Some(1), 0),
+            "{text:?}"
+        );
+    }
 }
 
 #[test]

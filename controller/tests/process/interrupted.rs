@@ -2,17 +2,18 @@
 
 use chrono::TimeDelta;
 use futures::executor::block_on;
-use ipam::model::{AffinityKind, BlockKind, HandleKind};
-use ipam::store::{StoreError, Table};
+use ipam::mem::Verb;
+use ipam::model::{AffinityKind, BlockKind, ClusterKind, HandleKind};
+use ipam::store::{Extra, Row, StoreError, Table};
 use ipam::{BlockCidr, HandleId, Ipam, MemStore, Owner, Time};
 use ipam_operator::clocks::{Now, SimClock};
 use ipam_operator::config::OperatorConfig;
-use ipam_operator::execute::guard::NoopGuard;
+use ipam_operator::execute::guard::{ExecutionGuard, NoopGuard};
 use ipam_operator::execute::index_repair::IndexRepair;
 use ipam_operator::execute::recheck::NoRecheck;
 use ipam_operator::operator::Operator;
 use ipam_operator::state::policy::Mode;
-use ipam_operator::state::sources::MemFeed;
+use ipam_operator::state::sources::{MemFeed, UpdateSource as _};
 use ipam_tests::faulty::{Faulty, row_name};
 use ipam_tests::script::start;
 
@@ -137,6 +138,20 @@ impl Running {
         ips.iter().map(ToString::to_string).collect()
     }
 
+    /// Runs the pass at the end of the grace period, after which the cache gets no further update.
+    fn release_without_updates(&mut self) {
+        self.feed = MemFeed::new(&MemStore::new());
+        self.feed.drain(&mut drop).expect("valid");
+        self.release();
+    }
+
+    /// Returns the number of reads of single blocks and handles so far.
+    fn reads(&self) -> u64 {
+        let requests = self.store.requests();
+        let of_kind = |kind| requests.get(&(Verb::Get, kind)).copied().unwrap_or(0);
+        of_kind("IPAMBlock") + of_kind("IPAMHandle")
+    }
+
     fn half_delete_affinity(&self, node: &str, block: &str) {
         let row = self.store.take::<AffinityKind>(&affinity(node, block));
         self.store.put(row.expect("an affinity"), true);
@@ -230,6 +245,96 @@ fn handle_stays_while_its_block_has_the_address() {
     running.run_a_minute();
     assert_eq!(running.addresses(), ["10.0.0.0", "10.0.0.4", "10.0.0.5"]);
     assert_eq!(running.handles(), ["db=1", "vm=1", "web=1"]);
+}
+
+#[test]
+fn writes_of_unknown_outcome_cost_no_more_reads_than_refused_ones() {
+    let reads_after = |error| {
+        let mut running = Running::new(LEAK);
+        running.faulty.fail(block(SPARE), Some(error));
+        running.release();
+        running.run_for(TimeDelta::minutes(30));
+        assert_eq!(running.handles(), ["db=1", "vm=1", "web=1"]);
+        running.reads()
+    };
+    let refused = reads_after(StoreError::Invalid("refused".into()));
+    assert!(refused > 10, "{refused}");
+    assert_eq!(reads_after(timeout()), refused);
+}
+
+/// The handle also counts an address that the plugin has yet to write to the block.
+#[test]
+fn address_of_several_failed_writes_is_subtracted_once() {
+    let mut running = Running::new(LEAK);
+    let found = running.store.peek::<HandleKind>(&HandleId::new("vm"));
+    let (mut row, _) = found.expect("a handle");
+    row.value.blocks.insert(cidr(SPARE), 2);
+    running.store.put(row, false);
+    running.faulty.fail(block(SPARE), Some(timeout()));
+    running.release();
+    running.run_a_minute();
+    running.faulty.fail(block(SPARE), None);
+    running.faulty.lose_answer(block(SPARE));
+    running.run_for(TimeDelta::minutes(10));
+    assert_eq!(running.addresses(), ["10.0.0.0", "10.0.0.4"]);
+    assert_eq!(running.handles(), ["db=1", "vm=1", "web=1"]);
+}
+
+#[test]
+fn last_attempt_for_a_handle_ignores_the_cache() {
+    let mut running = Running::new(LEAK);
+    running.faulty.lose_answer(block(SPARE));
+    running.release_without_updates();
+    running.run_for(TimeDelta::minutes(5));
+    assert_eq!(running.handles(), ["db=1", "vm=1", "web=1"]);
+    running.run_for(TimeDelta::minutes(10));
+    assert_eq!(running.handles(), ["db=1", "web=1"]);
+}
+
+/// The retry in the second block succeeds before the cache shows the release in the first.
+#[test]
+fn handle_in_two_blocks_is_corrected_although_the_cache_lags() {
+    let script = format!("block 10.0.0.8/30 a .1=vm:vm=ns/v@a\n{LEAK}");
+    let mut running = Running::new(&script);
+    running.faulty.lose_answer(block(SPARE));
+    running.faulty.fail_once(block("10.0.0.8/30"), timeout());
+    running.release_without_updates();
+    running.run_a_minute();
+    assert_eq!(running.addresses(), ["10.0.0.0", "10.0.0.4"]);
+    assert_eq!(running.handles(), ["db=1", "web=1"]);
+}
+
+/// Rolls Calico back between the plan of a pass and its execution.
+struct Rollback(MemStore);
+
+impl ExecutionGuard for Rollback {
+    fn step(&self, name: &'static str) {
+        if name == "executing" {
+            let (row, _) = self.0.peek::<ClusterKind>(&()).expect("stored");
+            let extra = Extra::new(r#"{"spec": {"calicoVersion": "v3.32.1"}}"#);
+            self.0.put(Row { extra, ..row }, false);
+        }
+    }
+}
+
+/// A pod reports the cooling address 10.0.0.4, which a release without a cooldown would free.
+#[test]
+fn rollback_during_a_pass_frees_no_address_that_a_pod_reports() {
+    let mut running = Running::new(
+        "calico v3.33.0\ncooldown 1200\npod ns/db on a ips 10.0.0.4\n\
+         block 10.0.0.4/30 a .0~1s .1=h1:ns/p1@a\nblock 10.0.0.8/30 a .1=h2:ns/p2@a",
+    );
+    running.now += TimeDelta::seconds(1);
+    let ipam = running.ipam();
+    let rollback = Rollback(running.store.clone());
+    let now = Now::both(running.now);
+    let pass = running
+        .operator
+        .guarded_step(&ipam, &NoRecheck, &mut running.feed, now, &rollback);
+    assert!(block_on(pass).expect("valid").is_outdated());
+    running.run_a_minute();
+    // These include the cooling addresses.
+    assert_eq!(running.addresses(), ["10.0.0.0", "10.0.0.4", "10.0.0.5"]);
 }
 
 #[test]

@@ -223,6 +223,13 @@ impl World {
                     ..Config::default()
                 },
             ),
+            ["calico", version] => {
+                self.setting(&["datastore", "ready"])?;
+                let (row, _) = self.store.peek::<ClusterKind>(&()).expect("just stored");
+                let object = serde_json::json!({"spec": {"calicoVersion": version}});
+                let extra = Extra::new(&object.to_string());
+                self.store.put(Row { extra, ..row }, false);
+            }
             ["datastore", state] => {
                 let ready = match *state {
                     "ready" => Some(true),

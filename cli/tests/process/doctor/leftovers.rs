@@ -134,5 +134,14 @@ fn a_machine_that_waits_for_its_orphan_handle_needs_a_repair() {
         .mentions(&["k8s-pod-network.vmi.ns.db"])
         .suggests(&["ipamctl repair"])
         .worded(&wording);
+    let steps = &Diagnosed::of(&cluster, &[]).problems()[0]["steps"].clone();
+    assert!(
+        steps[0]["text"].to_string().contains("#virtual-machines"),
+        "{steps:#}"
+    );
+    assert!(
+        steps[1]["command"].to_string().contains("repair"),
+        "{steps:#}"
+    );
     Diagnosed::of(&with_orphan_of("db-2"), &[]).needs(&["sandbox-fails", "index"]);
 }
