@@ -8,6 +8,7 @@ mod control_planes;
 mod findings;
 mod hammer;
 mod kind_watcher;
+mod lean_rows;
 mod like_calico;
 mod live;
 mod mass_release;
