@@ -7,6 +7,8 @@ use ipam::capacity::Capacity;
 use ipam::model::{Config, ConfigKind, PoolKind};
 use ipam::store::Kind as _;
 use ipam::{Inventory, Row, Time};
+use ipam_accounting::Evidence as _;
+use ipam_accounting::facts::{Lookup, NodeId, PodFacts, PodId};
 use ipam_accounting::plural::quantity;
 use ipam_accounting::set::overlap;
 use ipam_accounting::tracker::{Counts, PoolId};
@@ -70,6 +72,23 @@ impl<'a> Facts<'a> {
         self.requests
             .and_then(|requests| requests.collected_at)
             .unwrap_or(self.now)
+    }
+
+    /// Returns a pod that is known to exist.
+    pub(crate) fn pod(&self, pod: PodId) -> Option<&'a PodFacts> {
+        match self.cache.pod(pod) {
+            Lookup::Seen(facts) => Some(facts),
+            Lookup::Absent | Lookup::Unsure => None,
+        }
+    }
+
+    pub(crate) fn node_of(&self, pod: PodId) -> Option<NodeId> {
+        self.pod(pod)?.node
+    }
+
+    pub(crate) fn is_not_ready(&self, node: NodeId) -> bool {
+        let facts = self.cache.node_facts(node);
+        facts.is_some_and(|facts| facts.host.is_not_ready)
     }
 
     /// Returns what will happen to the leaks.

@@ -2,12 +2,9 @@
 //! sign of a CNI configuration on a node that names a disabled pool.
 
 use ipam::pools::Use;
-use ipam_accounting::Evidence as _;
-use ipam_accounting::facts::Lookup;
 use ipam_objects::requests::PodRequest;
 
 use super::pool::Drained;
-use super::residents::is_not_ready;
 use crate::drain::DrainInput;
 
 /// Returns the pods that hang, as `namespace/name`.
@@ -20,13 +17,11 @@ pub(super) fn hanging_pods<'a>(input: &'a DrainInput<'a>, pool: &Drained) -> Vec
     let scope = input.facts.scope;
     let hanging = requests.waiting().filter_map(|(namespace, name)| {
         let id = cache.pod_id(namespace, name)?;
-        let Lookup::Seen(pod) = cache.pod(id) else {
-            return None;
-        };
+        let pod = input.facts.pod(id)?;
         let node = pod.node?;
         let has_address = !pod.ips.is_empty() && !cache.pod_allocations(id).is_empty();
         let can_start = cache.node_facts(node).is_some()
-            && !is_not_ready(cache, node)
+            && !input.facts.is_not_ready(node)
             && scope.of_node(node).is_none();
         // A pod whose own request fails says nothing about others, and the plan may correct it.
         let is_servable = match requests.of(namespace, name).ok()? {

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use ipam_accounting::Inventory;
 use ipam_accounting::facts::{NodeId, PodFacts};
 use ipam_objects::requests::PodGroup;
 use ipam_objects::workloads::{Template, Workload};
@@ -167,9 +166,4 @@ pub(super) struct Residents<'a> {
     pub moves: Moves<'a>,
     /// Workloads whose rollout would wait for pods on nodes that are not ready, with these nodes.
     pub stalled: BTreeMap<WorkloadName<'a>, BTreeSet<&'a str>>,
-}
-
-pub(super) fn is_not_ready(cache: &Inventory, node: NodeId) -> bool {
-    let facts = cache.node_facts(node);
-    facts.is_some_and(|facts| facts.host.is_not_ready)
 }

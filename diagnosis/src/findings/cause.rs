@@ -6,8 +6,6 @@ use ipam::audit::{AnyFinding, AnyFindingKind, FindingKind};
 use ipam::model::BlockKind;
 use ipam::pools::Family;
 use ipam::store::Kind as _;
-use ipam_accounting::Evidence as _;
-use ipam_accounting::facts::Lookup;
 
 use super::{Remedies, is_problem};
 use crate::Facts;
@@ -185,10 +183,7 @@ impl Remedies<'_> {
         let nodes = self
             .pods_of(&[finding])
             .into_iter()
-            .filter_map(|pod| match cache.pod(pod) {
-                Lookup::Seen(facts) => facts.node,
-                _ => None,
-            });
+            .filter_map(|pod| self.facts.node_of(pod));
         let foreign =
             nodes.filter(|node| scope.is_foreign_node(*node) && scope.of_node(*node).is_none());
         foreign.map(|node| cache.node_text(node)).collect()
@@ -234,13 +229,10 @@ impl Remedies<'_> {
         {
             return Cause::DeletedPool(family);
         }
-        let is_on_foreign_node = |pod| match cache.pod(pod) {
-            Lookup::Seen(facts) => facts
-                .node
-                .is_some_and(|node| self.foreign_nodes.contains(cache.node_text(node))),
-            _ => false,
-        };
-        if cache.reporters(ip).any(is_on_foreign_node) {
+        let mut nodes = cache
+            .reporters(ip)
+            .filter_map(|pod| self.facts.node_of(pod));
+        if nodes.any(|node| self.foreign_nodes.contains(cache.node_text(node))) {
             Cause::OtherPlugin
         } else {
             Cause::OutsidePools

@@ -3,8 +3,6 @@
 use std::collections::BTreeSet;
 
 use ipam::audit::{AnyFinding, AnyFindingKind, FindingKind};
-use ipam_accounting::Evidence as _;
-use ipam_accounting::facts::Lookup;
 use ipam_objects::wire::stored_kinds;
 
 use super::Remedies;
@@ -225,10 +223,10 @@ impl Remedies<'_> {
         )];
         let mut pods = self.pods_of(findings);
         pods.retain(|pod| {
-            let Lookup::Seen(facts) = cache.pod(*pod) else {
-                return false;
-            };
-            let node = facts.node.and_then(|node| cache.node_facts(node));
+            let node = self
+                .facts
+                .node_of(*pod)
+                .and_then(|node| cache.node_facts(node));
             node.is_some_and(|node| node.host.has_calico_node || !node.tunnels.is_empty())
         });
         steps.extend(self.restart(Restart {

@@ -7,8 +7,7 @@ use std::net::IpAddr;
 use ipam::audit::OtherIpam;
 use ipam::capacity::Survey;
 use ipam::pools::{Family, Use, enabled, pool_for};
-use ipam_accounting::Evidence as _;
-use ipam_accounting::facts::{Lookup, NodeId, OwnerClass, PodFacts, PodId};
+use ipam_accounting::facts::{NodeId, OwnerClass, PodId};
 use ipam_accounting::launchers::LAUNCHER;
 use ipam_objects::capabilities::checks_use_of_fixed_addresses;
 use ipam_objects::requests::{PodGroup, PodRequest};
@@ -175,15 +174,8 @@ impl<'a> Successors<'a> {
             .map_or(&[], Vec::as_slice)
     }
 
-    fn facts_of(&self, pod: PodId) -> Option<&'a PodFacts> {
-        match self.facts.cache.pod(pod) {
-            Lookup::Seen(facts) => Some(facts),
-            _ => None,
-        }
-    }
-
     pub(super) fn other_ipam(&self, pod: PodId) -> Option<OtherIpam> {
-        self.facts.scope.of_node(self.facts_of(pod)?.node?)
+        self.facts.scope.of_node(self.facts.node_of(pod)?)
     }
 
     fn request(&self, pod: PodId) -> Option<PodRequest> {
@@ -198,10 +190,8 @@ impl<'a> Successors<'a> {
     }
 
     fn is_on_unready_node(&self, pod: PodId) -> bool {
-        let node = self
-            .facts_of(pod)
-            .and_then(|facts| self.facts.cache.node_facts(facts.node?));
-        node.is_some_and(|node| node.host.is_not_ready)
+        let node = self.facts.node_of(pod);
+        node.is_some_and(|node| self.facts.is_not_ready(node))
     }
 
     fn is_shared(&self, ip: IpAddr) -> bool {
@@ -222,7 +212,7 @@ impl<'a> Successors<'a> {
                 .allocations_at(**ip)
                 .any(|(_, _, slot)| slot.class() == OwnerClass::Pod(pod))
         };
-        self.facts_of(pod).is_some_and(|facts| {
+        self.facts.pod(pod).is_some_and(|facts| {
             facts
                 .ips
                 .iter()
@@ -246,7 +236,8 @@ impl<'a> Successors<'a> {
         if self.owns_shared_address(pod) {
             Some(Obstacle::OwnsSharedAddress)
         } else if self
-            .facts_of(pod)?
+            .facts
+            .pod(pod)?
             .ips
             .iter()
             .any(|ip| self.external.contains(ip))
@@ -259,14 +250,14 @@ impl<'a> Successors<'a> {
 
     /// Returns the first obstacle for a pod of a rollout whose caller has not found room for it.
     pub(crate) fn harm_or_lack(&self, pod: PodId) -> Option<Obstacle> {
-        let is_running = !self.facts_of(pod)?.ips.is_empty() && !self.is_on_unready_node(pod);
+        let is_running = !self.facts.pod(pod)?.ips.is_empty() && !self.is_on_unready_node(pod);
         let lack = || (is_running && self.lack(pod, 1).is_some()).then_some(Obstacle::NoRoom);
         self.harm(pod).or_else(lack)
     }
 
     pub(super) fn obstacle(&self, pod: PodId) -> Option<Obstacle> {
         let cache = self.facts.cache;
-        let (Some(facts), Some(request)) = (self.facts_of(pod), self.request(pod)) else {
+        let (Some(facts), Some(request)) = (self.facts.pod(pod), self.request(pod)) else {
             return Some(Obstacle::InvalidRequest);
         };
         let (_, name) = cache.pod_name(pod);
@@ -322,7 +313,7 @@ impl<'a> Successors<'a> {
         if self.without_tunnel.is_empty() {
             return false;
         }
-        let Some(node) = self.facts_of(pod).and_then(|facts| facts.node) else {
+        let Some(node) = self.facts.node_of(pod) else {
             return false;
         };
         let is_cut_off = |family, pool: &String| {
@@ -350,9 +341,8 @@ impl<'a> Successors<'a> {
     /// Returns each need of the successor of a pod, with its room on the same node.
     fn needs(&self, pod: PodId) -> Option<impl Iterator<Item = Tight>> {
         let facts = &self.facts;
-        let node = self
-            .facts_of(pod)?
-            .node
+        let node = facts
+            .node_of(pod)
             .filter(|_| self.other_ipam(pod).is_none())?;
         let group = self.groups.get(&pod)?;
         let labels = self.requests.dump.namespaces.get(&group.namespace);

@@ -10,8 +10,7 @@ use ipam::audit::{AddressUser, AddressUsers};
 use ipam::capacity::Capacity;
 use ipam::pools::Family;
 use ipam::selector::Labels;
-use ipam_accounting::Evidence as _;
-use ipam_accounting::facts::{Lookup, NodeId};
+use ipam_accounting::facts::NodeId;
 use ipam_inspect::adoption::{Unadoptable, UserKind, case_in_any_pool};
 use ipam_objects::requests::{PodRequest, RequestAnnotations};
 use ipnet::IpNet;
@@ -217,11 +216,10 @@ impl<'a> NextPods<'a> {
     }
 
     fn node_of(&self, namespace: &str, pod: &str) -> Option<NodeId> {
-        let cache = self.facts.cache;
-        let Lookup::Seen(pod) = cache.pod(cache.pod_id(namespace, pod)?) else {
-            return None;
-        };
-        pod.node.filter(|node| self.nodes.contains(node))
+        let pod = self.facts.cache.pod_id(namespace, pod)?;
+        self.facts
+            .node_of(pod)
+            .filter(|node| self.nodes.contains(node))
     }
 
     fn needs(&self, namespace: &str, pod: &RequestAnnotations) -> Vec<Need> {

@@ -260,8 +260,7 @@ impl Cause {
         if !requests.dump.namespaces.contains_key(pod.namespace) {
             return Self::Uncertain(Uncertainty::Namespace);
         }
-        let node = facts.cache.node_facts(pod.node);
-        if node.is_some_and(|node| node.host.is_not_ready) {
+        if facts.is_not_ready(pod.node) {
             return Self::NodeNotReady;
         }
         match pod.failure() {

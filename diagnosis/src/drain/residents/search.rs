@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use ipam_accounting::facts::{Lookup, NodeId, OwnerClass, PodFacts, PodId};
+use ipam_accounting::facts::{NodeId, OwnerClass, PodFacts, PodId};
 use ipam_accounting::inventory::{BlockOwner, CachedBlock, Slot};
 use ipam_accounting::set::overlap;
 use ipam_accounting::{Evidence as _, judge};
@@ -11,7 +11,7 @@ use ipam_objects::networks::Networks;
 use ipam_objects::requests::PodGroup;
 use ipam_objects::workloads::Workload;
 
-use super::{Moves, Remedy, Resident, Residents, Templates, WorkloadName, is_not_ready, rolls};
+use super::{Moves, Remedy, Resident, Residents, Templates, WorkloadName, rolls};
 use crate::Forecast;
 use crate::drain::DrainInput;
 use crate::drain::pool::{Drained, Edits};
@@ -178,7 +178,7 @@ impl<'a> Search<'a> {
 
     fn add_node_address(&mut self, remedy: Remedy, node: NodeId, ip: IpAddr) {
         let name = self.input.facts.cache.node_text(node).to_owned();
-        let remedy = if is_not_ready(self.input.facts.cache, node) {
+        let remedy = if self.input.facts.is_not_ready(node) {
             Remedy::NodeNotReady
         } else {
             remedy
@@ -405,10 +405,10 @@ impl<'a> Search<'a> {
             let Some(id) = cache.pod_id(namespace, name) else {
                 continue;
             };
-            let Lookup::Seen(pod) = cache.pod(id) else {
+            let Some(pod) = self.input.facts.pod(id) else {
                 continue;
             };
-            let unready_node = pod.node.filter(|node| is_not_ready(cache, *node));
+            let unready_node = pod.node.filter(|node| self.input.facts.is_not_ready(*node));
             // A Deployment does not wait for its old pods to end.
             if let Some(workload) = &group.workload
                 && let Some(node) = unready_node
