@@ -194,6 +194,11 @@ impl<'a> Facts<'a> {
         counts
     }
 
+    pub(crate) fn is_reserved(&self, net: IpNet) -> bool {
+        self.capacity
+            .is_some_and(|capacity| capacity.is_all_reserved(net))
+    }
+
     /// Returns whether a block overlaps a range.
     pub(crate) fn has_blocks(&self, range: IpNet) -> bool {
         let mut blocks = self.cache.blocks();

@@ -67,8 +67,8 @@ impl Host {
         }
     }
 
-    /// Returns whether it takes tunnel addresses from pools. Windows takes them from its own block.
-    pub(crate) fn needs_tunnel_pool(&self) -> bool {
+    /// Returns whether it runs the calico-node of Linux, which takes tunnel addresses from pools.
+    pub(crate) fn runs_calico_node(&self) -> bool {
         !self.windows && !self.is_virtual
     }
 

@@ -113,16 +113,11 @@ impl<'a> Restarts<'a> {
         };
         pods.sort_by_key(|pod| (loses_work(*pod), self.facts.cache.pod_text(*pod)));
         pods.dedup();
-        let mut obstacles = BTreeMap::<Obstacle, Vec<&str>>::new();
-        pods.retain(|pod| match successors.obstacle(*pod) {
-            Some(obstacle) => {
-                obstacles
-                    .entry(obstacle)
-                    .or_default()
-                    .push(self.facts.cache.pod_text(*pod));
-                false
-            }
-            None => true,
+        let mut obstacles = Vec::new();
+        pods.retain(|&pod| {
+            let obstacle = successors.obstacle(pod);
+            obstacles.extend(obstacle.map(|obstacle| (pod, obstacle)));
+            obstacle.is_none()
         });
         let taken = restart.tunnels.len();
         let mut tight = successors.tunnels_without_room(&restart.tunnels);
@@ -156,7 +151,7 @@ impl<'a> Restarts<'a> {
             }
             steps.push(again(lack));
         }
-        steps.extend(Obstacle::steps(obstacles));
+        steps.extend(Obstacle::steps(&self.facts, &obstacles));
         steps
     }
 

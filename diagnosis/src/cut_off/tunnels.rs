@@ -90,7 +90,7 @@ impl<'m> VxlanPools<'m> {
 
     /// Returns whether a node needs a pool for its tunnel, and has none.
     fn lacks_tunnel(&self, host: &Host) -> bool {
-        host.needs_tunnel_pool() && self.of_node(host).next().is_none()
+        host.runs_calico_node() && self.of_node(host).next().is_none()
     }
 
     /// Leaves out the pools for tunnels that `other` has, too.

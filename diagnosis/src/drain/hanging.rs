@@ -6,6 +6,7 @@ use ipam_objects::requests::PodRequest;
 
 use super::pool::Drained;
 use crate::drain::DrainInput;
+use crate::pending::pods_of;
 
 /// Returns the pods that hang, as `namespace/name`.
 pub(super) fn hanging_pods<'a>(input: &'a DrainInput<'a>, pool: &Drained) -> Vec<&'a str> {
@@ -13,26 +14,21 @@ pub(super) fn hanging_pods<'a>(input: &'a DrainInput<'a>, pool: &Drained) -> Vec
         return Vec::new();
     }
     let cache = input.facts.cache;
-    let requests = &input.dump.requests;
-    let scope = input.facts.scope;
-    let hanging = requests.waiting().filter_map(|(namespace, name)| {
-        let id = cache.pod_id(namespace, name)?;
-        let pod = input.facts.pod(id)?;
-        let node = pod.node?;
-        let has_address = !pod.ips.is_empty() && !cache.pod_allocations(id).is_empty();
-        let can_start = cache.node_facts(node).is_some()
-            && !input.facts.is_not_ready(node)
-            && scope.of_node(node).is_none();
+    let hanging = pods_of(cache, input.dump).filter_map(|pod| {
+        let has_address = !pod.facts.ips.is_empty() && !cache.pod_allocations(pod.id).is_empty();
+        let can_start = cache.node_facts(pod.node).is_some()
+            && !input.facts.is_not_ready(pod.node)
+            && input.facts.scope.of_node(pod.node).is_none();
         // A pod whose own request fails says nothing about others, and the plan may correct it.
-        let is_servable = match requests.of(namespace, name).ok()? {
+        let is_servable = match pod.request.ok()? {
             PodRequest::Any { pools, .. } => {
                 let names = pools.concat();
                 pool.are_enabled(&names) && !names.iter().any(|name| pool.is_named_by(name))
             }
             PodRequest::Fixed(_) | PodRequest::Unallocated(_) => false,
         };
-        (!pod.is_young(input.facts.now) && !has_address && can_start && is_servable)
-            .then(|| cache.pod_text(id))
+        (!pod.facts.is_young(input.facts.now) && !has_address && can_start && is_servable)
+            .then(|| cache.pod_text(pod.id))
     });
     hanging.collect()
 }

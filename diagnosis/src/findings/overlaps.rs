@@ -132,7 +132,7 @@ impl Remedies<'_> {
         let mut ranges = Vec::new();
         for (_, block) in self.facts.cache.blocks() {
             match contested_range(pool, block.cidr) {
-                Some(range) if self.is_reserved(range) => {}
+                Some(range) if self.facts.is_reserved(range) => {}
                 Some(range) => {
                     other_allocations += block.slots.len();
                     ranges.push(range);

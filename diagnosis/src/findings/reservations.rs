@@ -68,12 +68,6 @@ impl Remedies<'_> {
         nodes.map(|node| &node.host).filter(|host| !host.is_virtual)
     }
 
-    pub(super) fn is_reserved(&self, net: IpNet) -> bool {
-        self.facts
-            .capacity
-            .is_some_and(|capacity| capacity.is_all_reserved(net))
-    }
-
     /// Returns the blocks with addresses of nodes that are not wholly reserved. In a pool for load
     /// balancers, whose blocks have no routes, only the addresses count.
     pub(super) fn open_node_blocks(&self) -> Vec<IpNet> {
@@ -87,7 +81,7 @@ impl Remedies<'_> {
             .filter_map(|ip| block_for(*ip, &pool_for(*ip, &pools)?.pool));
         let mut open: Vec<_> = blocks
             .map(|block| block.net())
-            .filter(|net| !self.is_reserved(*net))
+            .filter(|net| !self.facts.is_reserved(*net))
             .collect();
         open.extend(
             self.unreserved(ips.into_iter())
@@ -100,7 +94,7 @@ impl Remedies<'_> {
     /// Returns those of the addresses that lie in an enabled pool, and in no reservation.
     fn unreserved(&self, ips: impl Iterator<Item = IpAddr>) -> BTreeSet<IpAddr> {
         let pools = self.enabled_pools();
-        ips.filter(|ip| pool_for(*ip, &pools).is_some() && !self.is_reserved((*ip).into()))
+        ips.filter(|ip| pool_for(*ip, &pools).is_some() && !self.facts.is_reserved((*ip).into()))
             .collect()
     }
 
@@ -211,8 +205,8 @@ impl Remedies<'_> {
         let shared: BTreeSet<_> = ips
             .filter_map(|ip| {
                 let pool = pool_for(ip, &pools)?;
-                let is_alone = self.is_reserved(ip.into())
-                    && !self.is_reserved(block_for(ip, &pool.pool)?.net());
+                let is_alone = self.facts.is_reserved(ip.into())
+                    && !self.facts.is_reserved(block_for(ip, &pool.pool)?.net());
                 is_alone.then_some(&pool.name)
             })
             .collect();

@@ -49,9 +49,16 @@ pub(crate) enum Obstacle {
 
 impl Obstacle {
     /// Returns one step for each obstacle, which names its pods.
-    pub(crate) fn steps(pods: BTreeMap<Self, Vec<&str>>) -> impl Iterator<Item = Step> {
-        pods.into_iter()
-            .map(|(obstacle, pods)| obstacle.step(&Affected::of(pods).phrase(NAMED)))
+    pub(crate) fn steps(facts: &Facts<'_>, pods: &[(PodId, Self)]) -> Vec<Step> {
+        let mut names = BTreeMap::<Self, Vec<&str>>::new();
+        for &(pod, obstacle) in pods {
+            names
+                .entry(obstacle)
+                .or_default()
+                .push(facts.cache.pod_text(pod));
+        }
+        let step = |(obstacle, pods): (Self, _)| obstacle.step(&Affected::of(pods).phrase(NAMED));
+        names.into_iter().map(step).collect()
     }
 
     fn step(self, pods: &str) -> Step {
@@ -201,11 +208,6 @@ impl<'a> Successors<'a> {
 
     /// Returns whether the end of a pod would let IPAM assign an address that somebody else uses.
     fn owns_shared_address(&self, pod: PodId) -> bool {
-        let is_reserved = |ip: IpAddr| {
-            self.facts
-                .capacity
-                .is_some_and(|capacity| capacity.is_all_reserved(ip.into()))
-        };
         let is_own = |ip: &&IpAddr| {
             self.facts
                 .cache
@@ -217,7 +219,7 @@ impl<'a> Successors<'a> {
                 .ips
                 .iter()
                 .filter(is_own)
-                .any(|ip| self.is_shared(*ip) && !is_reserved(*ip))
+                .any(|ip| self.is_shared(*ip) && !self.facts.is_reserved((*ip).into()))
         })
     }
 

@@ -84,7 +84,7 @@ impl Trial<'_> {
         for node in cache.live_nodes() {
             let host = Host::of(cache, node);
             let from: Vec<_> = closed.of_node(&host).map(|p| p.name.clone()).collect();
-            if !host.needs_tunnel_pool() || from.is_empty() {
+            if !host.runs_calico_node() || from.is_empty() {
                 continue;
             }
             let to: Vec<_> = left.of_node(&host).map(|pool| pool.cidr).collect();

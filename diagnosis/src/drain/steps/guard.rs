@@ -52,16 +52,13 @@ impl<'a> Plan<'a> {
         let drained = self.closed.after(self.pool.disabling());
         let successors = Successors::new(facts, facts.requests?, drained);
         let held = self.held_workloads();
-        let mut obstacles = BTreeMap::<Obstacle, Vec<&str>>::new();
+        let mut found = BTreeMap::new();
         for resident in self.replaced() {
             let member = |name: &String| facts.cache.pod_id(&resident.namespace, name);
             // The drain has found room for its own pods.
-            let mut found: BTreeMap<_, _> = resident
-                .members
-                .iter()
-                .filter_map(member)
-                .map(|pod| (pod, successors.harm(pod)))
-                .collect();
+            for pod in resident.members.iter().filter_map(member) {
+                found.insert(pod, successors.harm(pod));
+            }
             if matches!(
                 resident.remedy,
                 Remedy::TemplateAnnotation | Remedy::Restart
@@ -73,18 +70,15 @@ impl<'a> Plan<'a> {
                         .or_insert_with(|| successors.harm_or_lack(pod));
                 }
             }
-            for (pod, obstacle) in found {
-                if let Some(obstacle) = obstacle {
-                    obstacles
-                        .entry(obstacle)
-                        .or_default()
-                        .push(facts.cache.pod_text(pod));
-                }
-            }
         }
+        let obstacles: Vec<_> = found
+            .into_iter()
+            .filter_map(|(pod, obstacle)| Some((pod, obstacle?)))
+            .collect();
         // `doctor` reports a missing pool for tunnels only once pods are unreachable.
-        let is_diagnosed = *obstacles.keys().next()? != Obstacle::NoTunnelPool;
-        let mut steps: Vec<_> = Obstacle::steps(obstacles).collect();
+        let is_diagnosed =
+            obstacles.iter().map(|(_, obstacle)| *obstacle).min()? != Obstacle::NoTunnelPool;
+        let mut steps = Obstacle::steps(facts, &obstacles);
         steps.extend(is_diagnosed.then(|| Step::ask_doctor("fix that problem first")));
         Some(Stage::from_steps(
             "Do not restart anything yet.",

@@ -7,6 +7,7 @@ use ipam_accounting::plural::quantity;
 
 use super::super::residents::{Remedy, WorkloadName, rolls};
 use super::{Plan, Stage, step};
+use crate::placement::Host;
 
 /// Number of nodes that a step names.
 const NAMED: usize = 5;
@@ -43,12 +44,10 @@ impl<'a> Plan<'a> {
     /// even those of healthy nodes are not replaced.
     pub(super) fn nodes_that_stall_calico(&self) -> Option<UnreadyNodes<'a>> {
         let cache = self.input.facts.cache;
-        let stalling = cache.live_nodes().filter(|node| {
-            cache.node_facts(*node).is_some_and(|facts| {
-                let runs_calico_node = !facts.host.windows && !facts.host.is_virtual;
-                runs_calico_node && facts.host.is_not_ready
-            })
-        });
+        let stalling = cache
+            .live_nodes()
+            .filter(|node| self.input.facts.is_not_ready(*node))
+            .filter(|node| Host::of(cache, *node).runs_calico_node());
         let names: BTreeSet<_> = stalling.map(|node| cache.node_text(node)).collect();
         (!names.is_empty()).then_some(UnreadyNodes(names))
     }
