@@ -1,5 +1,6 @@
 //! Memory and CPU usage of a process, and a memory limit.
 
+use std::fs::DirEntry;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::Duration;
 
@@ -17,6 +18,23 @@ pub fn cpu_seconds(pid: &str) -> Option<f64> {
     let fields: Vec<&str> = text.rsplit_once(')')?.1.split_whitespace().collect();
     let ticks = |n: usize| fields.get(n)?.parse::<f64>().ok();
     Some((ticks(11)? + ticks(12)?) / TICKS)
+}
+
+/// Returns the ID and the CPU seconds of each running thread of a process that has this name.
+pub fn cpu_of_threads(pid: u32, name: &str) -> Vec<(String, f64)> {
+    let of_thread = |entry: DirEntry| {
+        let id = entry.file_name().into_string().ok()?;
+        let own_name = std::fs::read_to_string(entry.path().join("comm")).ok()?;
+        if own_name.trim_end() != name {
+            return None;
+        }
+        let seconds = cpu_seconds(&format!("{pid}/task/{id}"))?;
+        Some((id, seconds))
+    };
+    let Ok(threads) = std::fs::read_dir(format!("/proc/{pid}/task")) else {
+        return Vec::new();
+    };
+    threads.flatten().filter_map(of_thread).collect()
 }
 
 /// Memory of a process in MiB.

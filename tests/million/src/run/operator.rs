@@ -1,5 +1,6 @@
 //! An operator process.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
 use std::process::Child;
@@ -8,7 +9,7 @@ use ipam::MonotonicClock;
 
 use super::{MB_PER_MIB, Stage, pause};
 use crate::probe::ask;
-use crate::process::{cpu_seconds, memory};
+use crate::process::{cpu_of_threads, cpu_seconds, memory};
 
 /// Seconds between two scrapes during a wait. They cost the operator much more than a probe.
 const SCRAPE_EVERY: f64 = 1.0;
@@ -22,6 +23,8 @@ pub struct Operator {
     give_up: f64,
     /// Seconds for which `/readyz` has failed during waits, after its first success.
     unready: f64,
+    /// The CPU seconds of each thread of an audit, as last seen during a wait.
+    audit_threads: BTreeMap<String, f64>,
 }
 
 impl Operator {
@@ -39,6 +42,7 @@ impl Operator {
             port: 0,
             give_up: stage.options.give_up,
             unready: 0.0,
+            audit_threads: BTreeMap::new(),
         };
         let pid = operator.child.id();
         println!(
@@ -72,6 +76,11 @@ impl Operator {
     /// Returns the CPU seconds since the start.
     pub fn cpu(&self) -> f64 {
         cpu_seconds(&self.child.id().to_string()).expect("a child stays until it is awaited")
+    }
+
+    /// Returns the CPU seconds of the audits so far, without those of their connections.
+    pub fn audit_cpu(&self) -> f64 {
+        self.audit_threads.values().sum()
     }
 
     /// Returns the peak of the resident memory in MB.
@@ -132,6 +141,8 @@ impl Operator {
             if self.seconds() > deadline {
                 return Err(self.failure(&format!("is not {what} within {} s", self.give_up)));
             }
+            self.audit_threads
+                .extend(cpu_of_threads(self.child.id(), "audit"));
             pause();
         }
         Ok(())

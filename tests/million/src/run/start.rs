@@ -235,6 +235,8 @@ fn reclaim_and_audit(
     })?;
     let audited_after = operator.seconds();
     checks.note(stage.row("first audit done"), progress(operator)?);
+    let cpu = operator.audit_cpu();
+    checks.note(stage.row("CPU of the first audit"), format!("{cpu:.2} s"));
     let findings = sum(&operator.scrape()?, FINDINGS.name);
     checks.is(
         stage.row("findings of the audit"),
