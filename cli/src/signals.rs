@@ -6,6 +6,7 @@
 //! ends it at once. SIGHUP has no handler, which would defeat `nohup`.
 
 use std::io;
+use std::process;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock, Once};
 
@@ -77,6 +78,10 @@ pub(crate) fn is_interrupted() -> bool {
 /// Ends the process by the signal that was caught, if there is one.
 pub(crate) fn die_if_interrupted() {
     if let signal @ 1.. = CAUGHT.load(Ordering::SeqCst) {
+        // The first process of a container cannot send itself a fatal signal.
+        if process::id() == 1 {
+            process::exit(128 + signal as i32);
+        }
         // This fails only for an unknown signal, and then the exit status remains.
         drop(emulate_default_handler(signal as i32));
     }

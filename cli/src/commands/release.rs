@@ -319,6 +319,7 @@ fn release_all(
             let problems = args.opt_outs.apply(&mut loaded)?;
             problems.require_complete(args.force)?;
             circumstances = Circumstances::read(args, &loaded)?;
+            require_uninterrupted()?;
         }
         is_recent = false;
         let of_batch = release_batch(&loaded, batch, &circumstances, &mut known)?;

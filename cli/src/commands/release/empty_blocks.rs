@@ -163,6 +163,7 @@ fn release_all(
             loaded = refresher.refresh(loaded, batches.peek().is_none())?;
             let problems = args.opt_outs.apply(&mut loaded)?;
             problems.require_complete(args.force)?;
+            require_uninterrupted()?;
         }
         is_recent = false;
         let cluster = cluster_of(&loaded)?;
