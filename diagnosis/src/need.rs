@@ -211,3 +211,10 @@ pub(crate) fn usual_families(facts: &Facts<'_>) -> Vec<Family> {
         .collect();
     facts.scope.still_requested(used)
 }
+
+/// Returns whether the Tigera operator has stopped requesting a family. Any pool of it, even one
+/// only for tunnels, would make every new pod request it again.
+pub(crate) fn is_unwanted(facts: &Facts<'_>, family: Family) -> bool {
+    let requested = facts.scope.still_requested(FAMILIES.into());
+    !requested.contains(&family) && !usual_families(facts).contains(&family)
+}

@@ -16,7 +16,7 @@ use ipnet::IpNet;
 
 use super::{UNREACHABLE, pod_at};
 use crate::facts::cidrs_of;
-use crate::need::usual_families;
+use crate::need::is_unwanted;
 use crate::placement::{FAMILIES, Host};
 use crate::trial::{Change, NewPool, Trial};
 use crate::{Affected, Area, Command, Facts, Problem, ProblemKind, Severity, Step, runbooks};
@@ -213,13 +213,6 @@ impl<'a> LostTunnels<'a> {
     /// Returns whether a closed pool may have served these tunnels, and new pods still need them.
     pub(crate) fn may_need(&self, facts: &Facts<'_>, pool: &str) -> bool {
         self.closed.iter().any(|closed| closed.name == pool) && !self.is_unwanted(facts)
-    }
-
-    /// Returns whether the Tigera operator has stopped requesting the family. Any pool of it, even
-    /// one only for tunnels, would make every new pod request it again.
-    fn is_unwanted(&self, facts: &Facts<'_>) -> bool {
-        let requested = facts.scope.still_requested(FAMILIES.into());
-        !requested.contains(&self.family) && !usual_families(facts).contains(&self.family)
     }
 
     /// Returns the name of the closed pool that was the last one for these tunnels.

@@ -13,7 +13,7 @@ use super::pool::Drained;
 use super::residents::Moves;
 use crate::cut_off::vxlan_tunnel;
 use crate::drain::DrainInput;
-use crate::need::{Need, PodNeeds, index_of};
+use crate::need::{Need, PodNeeds, index_of, is_unwanted};
 use crate::placement::{FAMILIES, Host, Placement, Shortfall};
 use crate::trial::{Harm, Refusal, Trial};
 
@@ -51,6 +51,8 @@ fn requests(
     moves: &Moves<'_>,
 ) -> BTreeMap<PodNeeds, usize> {
     let dump = input.dump;
+    let family = pool.family();
+    let is_wanted = !is_unwanted(&input.facts, family);
     let mut counts = BTreeMap::new();
     // Without such a selector, the pods of all namespaces can be assigned together.
     let selects = input
@@ -67,11 +69,8 @@ fn requests(
             Some(labels) if selects => labels.clone(),
             _ => Labels::default(),
         };
-        let family = pool.family();
-        let is_dual_stack = moves.dual_stack.contains(node);
         let mut usual = input.facts.scope.still_requested(FAMILIES.into());
-        let is_wanted = usual.contains(&family);
-        usual.retain(|_| is_dual_stack || !is_wanted);
+        usual.retain(|_| moves.dual_stack.contains(node) || !is_wanted);
         let pools = &pool.pools;
         let entries = match &request {
             PodRequest::Any { pools, .. } => &pools[index_of(family)][..],

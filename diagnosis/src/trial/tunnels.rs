@@ -41,18 +41,8 @@ impl Trial<'_> {
 
     /// Returns the nodes whose VXLAN tunnel has an address only before a change.
     pub(crate) fn tunnel_losers(&self, change: &Change) -> Vec<Loser> {
-        let may_close_pool = match change {
-            Change::Disable { .. } | Change::Delete(_) => true,
-            // A pool that would mask another one is refused for its overlap.
-            Change::AddPool(_) | Change::Enable(_) | Change::Reopen(_) => false,
-            Change::Cool
-            | Change::Release(_)
-            | Change::FreeBlocks(_)
-            | Change::Adopt
-            | Change::Reserve { .. }
-            | Change::Configure(_) => false,
-        };
-        if !may_close_pool {
+        // A pool that would mask another one is refused for its overlap.
+        if !matches!(change, Change::Disable { .. } | Change::Delete(_)) {
             return Vec::new();
         }
         let facts = self.facts();

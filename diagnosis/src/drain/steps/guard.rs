@@ -26,7 +26,7 @@ impl<'a> Plan<'a> {
         users.retain(|_, user| user.can_be_protected());
         let has_probe = !self.pool.is_closed && self.pool.allows(Use::Workload);
         if room.findings.is_empty() && (has_probe || self.replaced().next().is_some()) {
-            users.extend(drained.endangered());
+            users.extend(drained.endangered(&[Use::Workload]));
         }
         if users.is_empty() {
             return None;

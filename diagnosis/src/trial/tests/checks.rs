@@ -330,7 +330,8 @@ fn an_address_without_an_allocation_is_unprotected_once_a_pool_can_assign_it() {
     pods.into_iter()
         .fold(cluster, Cluster::pod_at)
         .with_trial(|trial| {
-            assert_eq!(trial.unprotected_in(&[net("10.0.0.0/8")]), [ip("10.0.0.1")]);
+            let endangered = trial.endangered_in(&[net("10.0.0.0/8")]);
+            assert_eq!(Vec::from_iter(endangered.into_keys()), [ip("10.0.0.1")]);
             let outside = trial.unallocated_outside_pools(Family::V4);
             assert_eq!(outside, [ip("10.1.0.1"), ip("10.2.0.1")]);
         });
@@ -345,7 +346,6 @@ fn a_node_with_two_families_has_a_need_and_a_tunnel_in_each() {
         let node = trial.facts().cache.node_id("a").expect("exists");
         let other = trial.other_need(node, Family::V4);
         assert_eq!(other.map(|need| need.family), Some(Family::V6));
-        assert!(trial.has_waiting_tunnel(node, Family::V6));
-        assert!(!trial.has_waiting_tunnel(node, Family::V4));
+        assert_eq!(trial.waiting_tunnels().nodes, [(node, Family::V6)].into());
     });
 }
