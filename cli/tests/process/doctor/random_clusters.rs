@@ -1,4 +1,4 @@
-//! The steps of `doctor`, `stuck`, `explain` and `simulate` are followed on random broken clusters.
+//! The steps of `doctor`, `stuck`, `explain`, `simulate` and `drain` are followed on random clusters.
 //!
 //! The program sees only dumps. Its commands are applied to a store, pods get their addresses from
 //! the library, and the test's own record of who uses what decides whether a step did harm,
@@ -29,19 +29,25 @@ mod steps;
 mod world;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::path::Path;
 
 use fastrand::Rng;
 use ipam::Family;
+use ipam::model::PoolKind;
 use ipam_tests::say;
 
 use self::commands::Kind;
 use self::complications::{break_plugin, delay_pods};
 use self::faults::{Fault, Hit, MIXED, broken_cluster, emptied_cluster, is_mixed, sound_cluster};
+use self::mixing::add_second_pool;
 use self::person::{Adviser, Ending, Log, Person};
 use self::world::World;
 
 const SEEDS: u64 = Fault::PAIRS + MIXED;
+
+/// So many seeds share one planned drain on a broken cluster, and one on a healthy cluster.
+const SEEDS_PER_DRAIN: u64 = 3;
 
 /// The kinds of steps that the default seeds must lead to.
 const EXPECTED: [Kind; 16] = [
@@ -64,7 +70,7 @@ const EXPECTED: [Kind; 16] = [
 ];
 
 /// Steps of the other commands that the default seeds must lead to.
-const EXPECTED_OF_OTHERS: [(Adviser, Kind); 7] = [
+const EXPECTED_OF_OTHERS: [(Adviser, Kind); 8] = [
     (Adviser::Stuck, Kind::Unlock),
     (Adviser::Stuck, Kind::Reserve),
     (Adviser::ExplainPod, Kind::Unlock),
@@ -72,10 +78,13 @@ const EXPECTED_OF_OTHERS: [(Adviser, Kind); 7] = [
     (Adviser::ExplainAddress, Kind::Adopt),
     (Adviser::Simulate, Kind::Reserve),
     (Adviser::Simulate, Kind::EnablePool),
+    (Adviser::Drain, Kind::DeletePool),
 ];
 
 struct Run {
     seed: u64,
+    /// The cluster before the first step.
+    start: World,
     faults: Vec<Hit>,
     ending: Ending,
     log: Log,
@@ -84,7 +93,7 @@ struct Run {
 impl Run {
     fn of(seed: u64) -> Self {
         let (world, faults) = broken_cluster(seed);
-        let mut person = Person::new(world);
+        let mut person = Person::new(world.clone());
         if Fault::repeats_pair(seed) {
             person.consult_another_command(seed);
         }
@@ -97,17 +106,33 @@ impl Run {
         }
         Self {
             seed,
+            start: world,
             faults,
             ending,
             log: person.log,
         }
     }
 
+    /// Drains one of the pools, and then follows `doctor`. The ending is that of the drain.
+    fn of_drain(seed: u64, (world, faults): (World, Vec<Hit>)) -> Option<Self> {
+        let pool = Rng::with_seed(seed).choice(world.store.rows::<PoolKind>())?;
+        let mut person = Person::new(world.clone());
+        let ending = person.follow_drain(&pool.key);
+        person.follow_doctor();
+        Some(Self {
+            seed,
+            start: world,
+            faults,
+            ending,
+            log: person.log,
+        })
+    }
+
     /// Keeps the dump of the cluster before the first step, and returns all that has happened.
     fn story(&self) -> String {
         let name = format!("advice-{}.json", self.seed);
         let path = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
-        dump::write(&broken_cluster(self.seed).0, &path);
+        dump::write(&self.start, &path);
         format!(
             "ADVICE_FROM={} ADVICE_SEEDS=1: {:?}\ndump: {}\n{}",
             self.seed,
@@ -121,6 +146,37 @@ impl Run {
 fn variable(name: &str) -> Option<u64> {
     let value = std::env::var(name).ok()?;
     Some(value.parse().expect("a number"))
+}
+
+/// Returns the seeds that the environment selects.
+fn seeds() -> Range<u64> {
+    let first = variable("ADVICE_FROM").unwrap_or_default();
+    first..first + variable("ADVICE_SEEDS").unwrap_or(SEEDS)
+}
+
+/// Returns whether so many seeds are selected that they must have met every kind of step.
+fn has_all_seeds() -> bool {
+    seeds().count() as u64 >= SEEDS
+}
+
+/// Prints how the runs have ended, and asserts that none has broken a rule. Returns the number of
+/// those that have reached the goal.
+fn judge(runs: &[Run], goal: Ending) -> usize {
+    if let [run] = runs {
+        say(run.story());
+    }
+    let mut endings = BTreeMap::<Ending, Vec<u64>>::new();
+    for run in runs {
+        endings.entry(run.ending).or_default().push(run.seed);
+    }
+    let reached = endings.remove(&goal).unwrap_or_default().len();
+    say(format!(
+        "{goal:?}: {reached} of {}; {endings:?}",
+        runs.len()
+    ));
+    let failures = failures(runs);
+    assert!(failures.is_empty(), "\n{}", failures.join("\n"));
+    reached
 }
 
 /// Describes each way in which a rule was broken: the shortest run, and the faults of all runs.
@@ -177,13 +233,10 @@ fn assert_variety(runs: &[Run]) {
     }
     let claims: usize = runs.iter().map(|run| run.log.claims).sum();
     assert!(4 * claims > runs.len(), "only {claims} claims were read");
-    // Advice that leaves everything to a person would break no rule. Only a pool with another
-    // block size, or a block over the nodes, must end in `drain`, which this person does not follow.
-    let needs_drain = |run: &Run| {
-        run.faults.iter().any(|hit| hit.0 == Fault::OtherBlockSize)
-            || run.log.problems.contains("block-contains-nodes")
-    };
-    let runs = Vec::from_iter(runs.iter().filter(|run| !needs_drain(run)));
+    // Advice that leaves everything to a person would break no rule. Only a block over the nodes
+    // must end in a runbook.
+    let needs_runbook = |run: &Run| run.log.problems.contains("block-contains-nodes");
+    let runs = Vec::from_iter(runs.iter().filter(|run| !needs_runbook(run)));
     let healthy = runs.iter().filter(|run| run.ending == Ending::Healthy);
     let healthy = healthy.count();
     assert!(4 * healthy > 3 * runs.len(), "only {healthy} end healthy");
@@ -204,24 +257,52 @@ fn assert_variety_of_mixed(runs: &[Run]) {
 #[test]
 #[ignore = "needs optimisation"]
 fn following_doctor_harms_no_random_cluster() {
-    let first = variable("ADVICE_FROM").unwrap_or_default();
-    let count = variable("ADVICE_SEEDS").unwrap_or(SEEDS);
-    let runs = Vec::from_iter((first..first + count).map(Run::of));
-    if let [run] = &runs[..] {
-        say(run.story());
-    }
-    let mut endings = BTreeMap::<Ending, Vec<u64>>::new();
-    for run in &runs {
-        endings.entry(run.ending).or_default().push(run.seed);
-    }
-    let healthy = endings.remove(&Ending::Healthy).unwrap_or_default().len();
-    say(format!("{healthy} of {count} end healthy; {endings:?}"));
-    let failures = failures(&runs);
-    assert!(failures.is_empty(), "\n{}", failures.join("\n"));
-    if count >= SEEDS {
+    let runs = Vec::from_iter(seeds().map(Run::of));
+    judge(&runs, Ending::Healthy);
+    if has_all_seeds() {
         let (mixed, uniform): (Vec<_>, Vec<_>) = runs.into_iter().partition(|r| is_mixed(r.seed));
         assert_variety(&uniform);
         assert_variety_of_mixed(&mixed);
+    }
+}
+
+/// Returns the drains of the clusters that `cluster` makes from seeds.
+fn drains(cluster: impl Fn(u64) -> (World, Vec<Hit>)) -> Vec<Run> {
+    seeds()
+        .filter(|seed| seed.is_multiple_of(SEEDS_PER_DRAIN))
+        .filter_map(|seed| Run::of_drain(seed, cluster(seed)))
+        .collect()
+}
+
+#[test]
+#[ignore = "needs optimisation"]
+fn following_drain_replaces_a_pool_of_a_healthy_cluster() {
+    let runs = drains(|seed| {
+        let mut world = sound_cluster(seed);
+        if seed.is_multiple_of(2) && world.record.families == [Family::V4] {
+            world.record.is_mixed = true;
+            add_second_pool(&mut world, &mut Rng::with_seed(seed));
+        }
+        (world, Vec::new())
+    });
+    let deleted = judge(&runs, Ending::PoolDeleted);
+    if has_all_seeds() {
+        assert!(10 * deleted > 9 * runs.len(), "only {deleted} are deleted");
+        for kind in [Kind::CreatePool, Kind::RollOut, Kind::RestartPods] {
+            let step = (Adviser::Drain, kind);
+            let is_met = runs.iter().any(|run| run.log.steps.contains(&step));
+            assert!(is_met, "no drain has a step {kind:?}");
+        }
+    }
+}
+
+#[test]
+#[ignore = "needs optimisation"]
+fn following_drain_harms_no_broken_cluster() {
+    let runs = drains(broken_cluster);
+    let deleted = judge(&runs, Ending::PoolDeleted);
+    if has_all_seeds() {
+        assert!(3 * deleted > runs.len(), "only {deleted} are deleted");
     }
 }
 

@@ -6,10 +6,12 @@ use ipnet::IpNet;
 use serde_json::Value;
 
 use super::dump::TUNNEL;
-use super::record::NAMESPACE;
+use super::record::{NAMESPACE, PROBE};
 
 /// The true answer to the question who assigns the addresses.
 pub const OF_CALICO: &str = "--assigned-by=calico";
+/// What precedes the name of a pool in a command of kubectl.
+const POOLS: &str = "ippools.crd.projectcalico.org/";
 
 #[derive(Debug)]
 pub enum Command {
@@ -32,6 +34,11 @@ pub enum Command {
         name: String,
         patch: Value,
     },
+    DeletePool(String),
+    /// `drain` for the pool with this name.
+    Drain(String),
+    StartProbe,
+    DeleteProbe,
     DeletePods(Vec<String>),
     RollOut(String),
     Unlock,
@@ -44,6 +51,8 @@ pub enum Command {
     /// `doctor` once more.
     Again,
     RestartCalicoNode(String),
+    /// Restarts calico-node on every node.
+    RollOutCalicoNode,
     ForgetTunnel(String),
     /// The name of the BlockAffinity.
     DeleteAffinity(String),
@@ -68,6 +77,10 @@ pub enum Kind {
     Reserve,
     EnablePool,
     DisablePool,
+    /// Adds a missing mode of encapsulation to a pool.
+    StateMode,
+    DeletePool,
+    Probe,
     RestartPods,
     RollOut,
     Unlock,
@@ -123,7 +136,8 @@ impl Command {
             }
             ["simulate", ..] => Self::Simulate(owned(words)),
             ["check", "--only", "findings", ..] => Self::ListMore,
-            ["check" | "drain" | "explain" | "show" | "stuck", ..] => Self::ForPerson,
+            ["drain", pool, ..] => Self::Drain((*pool).into()),
+            ["check" | "explain" | "show" | "stuck", ..] => Self::ForPerson,
             _ => return None,
         })
     }
@@ -131,11 +145,10 @@ impl Command {
     fn of_kubectl(words: &[&str]) -> Option<Self> {
         Some(match *words {
             ["patch", object, "--type", "merge", "-p", patch] => Self::PatchPool {
-                name: object
-                    .strip_prefix("ippools.crd.projectcalico.org/")?
-                    .into(),
+                name: object.strip_prefix(POOLS)?.into(),
                 patch: serde_json::from_str(patch).ok()?,
             },
+            ["delete", object] => Self::DeletePool(object.strip_prefix(POOLS)?.into()),
             ["delete", "--ignore-not-found", object] => Self::DeleteAffinity(
                 object
                     .strip_prefix("blockaffinities.crd.projectcalico.org/")?
@@ -159,7 +172,12 @@ impl Command {
             ["-n", NAMESPACE, "rollout", "restart", object] => {
                 Self::RollOut(object.strip_prefix("deployment/")?.into())
             }
-            ["-n", NAMESPACE, "rollout", "status", _] => Self::ListMore,
+            ["-n", _, "rollout", "restart", "daemonset/calico-node"] => Self::RollOutCalicoNode,
+            ["-n", NAMESPACE, "run", PROBE, ..] => Self::StartProbe,
+            ["-n", NAMESPACE, "delete", object, ..] if object.ends_with(PROBE) => Self::DeleteProbe,
+            ["-n", _, "rollout", "status", _] | ["-n", NAMESPACE, "wait", ..] => Self::ListMore,
+            // The model's calico-node creates no default pool.
+            ["-n", _, "set", "env", _, "NO_DEFAULT_POOLS=true", ..] => Self::ListMore,
             ["describe" | "edit" | "get", ..] => Self::ForPerson,
             _ => return None,
         })
@@ -179,15 +197,18 @@ impl Command {
             Self::Create(object) if disables(object) => Kind::CreateDisabledPool,
             Self::Create(_) => Kind::CreatePool,
             Self::PatchPool { patch, .. } if disables(patch) => Kind::DisablePool,
+            Self::PatchPool { patch, .. } if patch["spec"]["disabled"].is_null() => Kind::StateMode,
             Self::PatchPool { .. } => Kind::EnablePool,
             Self::DeletePods(_) | Self::RestartAsListed(_) => Kind::RestartPods,
-            Self::RestartCalicoNode(_) => Kind::RestartCalicoNode,
+            Self::DeletePool(_) => Kind::DeletePool,
+            Self::StartProbe | Self::DeleteProbe => Kind::Probe,
+            Self::RestartCalicoNode(_) | Self::RollOutCalicoNode => Kind::RestartCalicoNode,
             Self::ForgetTunnel(_) => Kind::ForgetTunnel,
             Self::DeleteAffinity(_) => Kind::DeleteAffinity,
             Self::RollOut(_) => Kind::RollOut,
             Self::Unlock => Kind::Unlock,
             Self::RestorePool { .. } => Kind::RestorePool,
-            Self::Again | Self::ListMore | Self::ForPerson => return None,
+            Self::Again | Self::Drain(_) | Self::ListMore | Self::ForPerson => return None,
         })
     }
 }

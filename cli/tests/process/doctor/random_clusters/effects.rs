@@ -19,7 +19,7 @@ use serde_json::Value;
 
 use super::commands::Command;
 use super::dump::{ask, list, run_on_dump};
-use super::record::{Controller, NAMESPACE};
+use super::record::{Controller, NAMESPACE, PROBE};
 use super::world::{GROUP, World};
 use crate::support::cluster::text;
 
@@ -51,8 +51,19 @@ pub fn apply(world: &mut World, command: &Command) -> Outcome {
         Command::Configure(options) => configure(world, options),
         Command::Create(object) => create(world, object.clone()),
         Command::PatchPool { name, patch } => patch_pool(world, name, patch),
+        Command::DeletePool(name) => require(world.delete_pool(name), "there is no such pool"),
+        Command::StartProbe => {
+            let node = world.record.nodes[0].name.clone();
+            world.add_named_pod(PROBE, None, &node);
+            Ok(())
+        }
+        Command::DeleteProbe => require(world.end_pod(PROBE).is_some(), "there is no probe"),
         Command::DeletePods(names) => names.iter().try_for_each(|name| delete_pod(world, name)),
         Command::RestartCalicoNode(node) => restart_calico_node(world, node),
+        Command::RollOutCalicoNode => {
+            let mut nodes = world.record.nodes.clone().into_iter();
+            nodes.try_for_each(|node| restart_calico_node(world, &node.name))
+        }
         Command::ForgetTunnel(node) => {
             require(world.record.node(node).is_some(), "there is no such node")?;
             world.set_tunnel(node, None);
@@ -75,6 +86,7 @@ pub fn apply(world: &mut World, command: &Command) -> Outcome {
         Command::Again
         | Command::StateAssigner
         | Command::Simulate(_)
+        | Command::Drain(_)
         | Command::ListMore
         | Command::ForPerson => Ok(()),
     }

@@ -1,6 +1,8 @@
 //! A person who runs `doctor`, follows the steps of its first problem, and begins again. The person
 //! may first follow the steps of another command.
 
+mod draining;
+
 use std::collections::BTreeSet;
 
 use ipam::Family;
@@ -26,6 +28,8 @@ const FREE_RANGES: std::ops::Range<u8> = 110..190;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Ending {
     Healthy,
+    /// A drain has reached its end.
+    PoolDeleted,
     /// A step needs a decision or an investigation.
     StepForPerson,
     BrokenRule,
@@ -43,6 +47,7 @@ pub enum Adviser {
     ExplainAddress,
     /// `simulate` for a pool that was deleted.
     Simulate,
+    Drain,
 }
 
 /// A broken rule, and the step that has broken it.
@@ -141,7 +146,7 @@ impl Person {
             text(&result["items"][0]["remedy"]).to_owned()
         };
         let remedy = match self.adviser {
-            Adviser::Doctor => return Ok(()),
+            Adviser::Doctor | Adviser::Drain => return Ok(()),
             Adviser::Stuck => first_remedy(&["stuck"]),
             Adviser::ExplainAddress => first_remedy(&["explain", subject]),
             // The JSON has only the addresses of a pod.
@@ -248,9 +253,9 @@ impl Person {
         let affected = problem["affected"].as_u64().unwrap_or_default() as usize;
         self.pods = rules::pods_of(&self.world.record, &examples, affected);
         let mut steps = Step::from_json(&problem["steps"]);
-        // This person takes the restarts, which are the alternative to restoring the pool.
-        if problem["kind"] == "outside-pools" {
-            steps.retain(|step| !step.text.contains("#restoring-a-pool"));
+        // This person takes the commands, which are the alternative to restoring the pool.
+        if matches!(text(&problem["kind"]), "outside-pools" | "no-pool") {
+            steps.retain(|step| step.command.is_some() || !step.text.contains("#restoring-a-pool"));
         }
         self.take_all(&steps)
     }
@@ -260,11 +265,18 @@ impl Person {
         let before = self.world.clone();
         let earlier_steps = self.log.steps.len();
         steps.iter().try_for_each(|step| self.take(step))?;
+        self.judge_remedy(earlier_steps, &before, &self.world.clone());
+        Ok(())
+    }
+
+    /// Judges the joint effect of the steps that have followed so many earlier ones.
+    fn judge_remedy(&mut self, earlier_steps: usize, before: &World, after: &World) {
         let taken = &self.log.steps[earlier_steps..];
         let kinds: Vec<Kind> = taken.iter().map(|(_, kind)| *kind).collect();
-        let breach = rules::of_remedy(&kinds, &before, &self.world);
-        self.report(kinds.last().copied(), breach);
-        Ok(())
+        self.report(
+            kinds.last().copied(),
+            rules::of_remedy(&kinds, before, after),
+        );
     }
 
     fn take(&mut self, step: &Step) -> Result<(), Stop> {
@@ -285,6 +297,7 @@ impl Person {
             return match command {
                 Command::ListMore => Ok(()),
                 Command::Again => Err(Stop::BeginsAgain),
+                Command::Drain(pool) => self.drain(&pool).and(Err(Stop::BeginsAgain)),
                 _ => Err(Stop::Ends(Ending::StepForPerson)),
             };
         };
@@ -350,10 +363,7 @@ impl Person {
         let args: Vec<&str> = args.iter().map(String::as_str).collect();
         let result = ask(&self.world, &args).unwrap_or_else(Value::from);
         let steps = Step::from_json(&result["summary"]["steps"]);
-        let runs_simulate = |step: &Step| {
-            let command = step.command.as_deref().and_then(Command::parse);
-            matches!(command, Some(Command::Simulate(_)))
-        };
+        let runs_simulate = |step: &Step| matches!(step.parsed(), Some(Command::Simulate(_)));
         let breach = if steps.is_empty() {
             let refusal = &result["summary"]["refusal"];
             let why = format!("simulate gives no step: {refusal} {}", text(&result));
@@ -378,7 +388,7 @@ impl Person {
     fn create_pool(&mut self, name: &str, cidr: IpNet, steps: Vec<Step>) -> Result<(), Stop> {
         let disabled = steps
             .iter()
-            .filter_map(|step| Command::parse(step.command.as_ref()?))
+            .filter_map(Step::parsed)
             .any(|command| command.kind() == Some(Kind::EnablePool));
         for step in &steps {
             if step.command.is_some() || step.ranges().all(|range| range != cidr) {

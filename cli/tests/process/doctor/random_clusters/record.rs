@@ -8,6 +8,8 @@ use ipnet::IpNet;
 
 /// The namespace of all pods and Services.
 pub const NAMESPACE: &str = "shop";
+/// The pod with which `drain` proves that new pods start.
+pub const PROBE: &str = "ipamctl-probe";
 
 #[derive(Clone, Debug)]
 pub struct Node {

@@ -8,13 +8,14 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 use serde_json::Value;
 
+use super::commands::Command;
 use super::dump::list;
 use crate::support::cluster::text;
 
 /// The word that a person replaces with a range of addresses.
 pub const PLACEHOLDER: &str = "CIDR";
 const PROGRAMS: [&str; 3] = ["ipamctl ", "kubectl ", "echo "];
-const RUNBOOKS: &str = "docs/runbooks.md";
+pub const RUNBOOKS: &str = "docs/runbooks.md";
 
 #[derive(Clone, Debug, Default)]
 pub struct Step {
@@ -24,6 +25,10 @@ pub struct Step {
     pub has_placeholder: bool,
     /// The number of waiting pods that the step promises to start.
     pub starts_pods: Option<usize>,
+}
+
+fn has_placeholder(command: &str) -> bool {
+    command.contains(&format!("={PLACEHOLDER}"))
 }
 
 impl Step {
@@ -38,6 +43,17 @@ impl Step {
         list(steps).iter().map(read).collect()
     }
 
+    /// Reads a list of commands in the JSON of `drain`, which share one description.
+    pub fn from_commands(description: &str, commands: &Value) -> Vec<Self> {
+        let read = |command: &Value| Self {
+            text: description.into(),
+            command: Some(text(command).into()),
+            has_placeholder: has_placeholder(text(command)),
+            starts_pods: None,
+        };
+        list(commands).iter().map(read).collect()
+    }
+
     /// Reads a remedy of `stuck` or `explain`, which has its commands between backticks. The steps
     /// end where the remedy refers to a runbook, unless that is an aside in parentheses.
     pub fn from_remedy(remedy: &str) -> Vec<Self> {
@@ -47,7 +63,7 @@ impl Step {
             let is_command = at % 2 == 1 && PROGRAMS.iter().any(|name| part.starts_with(name));
             if is_command {
                 next.command = Some(part.into());
-                next.has_placeholder = part.contains(&format!("={PLACEHOLDER}"));
+                next.has_placeholder = has_placeholder(part);
                 steps.push(std::mem::take(&mut next));
                 continue;
             }
@@ -59,6 +75,11 @@ impl Step {
             }
         }
         steps
+    }
+
+    /// Returns the meaning of the command, if there is one that the test knows.
+    pub fn parsed(&self) -> Option<Command> {
+        Command::parse(self.command.as_ref()?)
     }
 
     fn words(&self) -> impl Iterator<Item = &str> {

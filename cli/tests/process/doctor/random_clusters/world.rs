@@ -143,6 +143,20 @@ impl World {
         self.put::<PoolKind>(&pool).expect("a pool");
     }
 
+    pub fn has_pool(&self, name: &str) -> bool {
+        self.store.peek::<PoolKind>(&name.to_owned()).is_some()
+    }
+
+    /// Returns whether the pool existed.
+    pub fn delete_pool(&mut self, name: &str) -> bool {
+        let Some((row, _)) = self.store.peek::<PoolKind>(&name.to_owned()) else {
+            return false;
+        };
+        self.store.take::<PoolKind>(&row.key);
+        self.record.deleted_pools.extend(row.value.cidr.ok());
+        true
+    }
+
     /// Returns the ranges of all pools, enabled or not.
     pub fn pools(&self) -> Vec<IpNet> {
         let rows = self.store.rows::<PoolKind>().into_iter();
@@ -200,8 +214,13 @@ impl World {
             Some(Controller::Machine(machine)) => self.unique(&format!("virt-launcher-{machine}-")),
             _ => self.unique("pod-"),
         };
+        self.add_named_pod(&name, controller, node);
+        name
+    }
+
+    pub fn add_named_pod(&mut self, name: &str, controller: Option<Controller>, node: &str) {
         self.record.pods.push(Pod {
-            name: name.clone(),
+            name: name.into(),
             node: node.into(),
             created: self.now,
             controller,
@@ -209,7 +228,6 @@ impl World {
             dead_sandbox: None,
             is_crashing: false,
         });
-        name
     }
 
     /// Removes a pod without a call of the network plugin.
@@ -218,12 +236,18 @@ impl World {
         Some(self.record.pods.remove(at))
     }
 
-    /// Deletes a pod, whose controller schedules another one on the same node. Returns its name.
-    pub fn replace_pod(&mut self, name: &str) -> Option<String> {
+    /// Deletes a pod, and releases its addresses.
+    pub fn end_pod(&mut self, name: &str) -> Option<Pod> {
         let pod = self.lose_pod(name)?;
         if let Some(sandbox) = &pod.sandbox {
             self.release(&handle_ids::pod("", &sandbox.container));
         }
+        Some(pod)
+    }
+
+    /// Deletes a pod, whose controller schedules another one on the same node. Returns its name.
+    pub fn replace_pod(&mut self, name: &str) -> Option<String> {
+        let pod = self.end_pod(name)?;
         Some(self.add_pod_of(pod.controller, &pod.node))
     }
 
