@@ -1,5 +1,6 @@
 //! `drain` on dumps: what keeps a pool from being deleted, and the commands that it prints.
 
+mod guard;
 mod live;
 mod outages;
 mod permissions;
@@ -210,7 +211,7 @@ fn each_kind_of_pod_has_its_remedy() {
     let status = json!({"k8s.v1.cni.cncf.io/network-status": r#"[{"ips": ["10.0.0.0"]}]"#});
     let secondary = json!({"metadata": {"annotations": status}, "status": {"podIP": "10.1.0.5"}});
     is_kept_by(
-        &web().with(secondary),
+        &web().with(secondary).reserve("10.1.0.5/32"),
         "secondary-network Deployment/web",
         &[],
     );
@@ -283,7 +284,10 @@ fn whatever_would_make_a_new_pod_hang_counts() {
     );
     let floating = annotated("floatingIPs", r#"["10.0.0.7"]"#);
     is_kept_by(
-        &drained().pod("x", "a", "10.1.0.5").with(floating),
+        &drained()
+            .reserve("10.1.0.5/32")
+            .pod("x", "a", "10.1.0.5")
+            .with(floating),
         "fixed-address Pod/x",
         &[],
     );

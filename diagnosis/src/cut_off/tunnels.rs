@@ -212,7 +212,7 @@ impl<'a> LostTunnels<'a> {
 
     /// Returns whether a closed pool may have served these tunnels, and new pods still need them.
     pub(crate) fn may_need(&self, facts: &Facts<'_>, pool: &str) -> bool {
-        self.closed.iter().any(|closed| closed.name == pool) && !self.is_unwanted(facts)
+        self.closed.iter().any(|closed| closed.name == pool) && !is_unwanted(facts, self.family)
     }
 
     /// Returns the name of the closed pool that was the last one for these tunnels.
@@ -243,7 +243,7 @@ impl<'a> LostTunnels<'a> {
         let mut problem = outage(kind).with_detail(format!(
             "pool {name} {state}, and no other pool provides VXLAN tunnel addresses"
         ));
-        if closure == Closure::Disabled && !self.is_unwanted(facts) {
+        if closure == Closure::Disabled && !is_unwanted(facts, self.family) {
             let alternative = "if you are draining the pool, add another VXLAN pool for tunnels";
             problem.evidence.push(alternative.into());
         }
@@ -261,7 +261,9 @@ impl<'a> LostTunnels<'a> {
         };
         let drain = |text| vec![Step::run(text, Command::ipamctl("drain").value(name))];
         match closure {
-            _ if self.is_unwanted(facts) => drain("see how to move the pods out of the pool"),
+            _ if is_unwanted(facts, self.family) => {
+                drain("see how to move the pods out of the pool")
+            }
             Closure::Disabled => self.enable_or_replace(facts, name).unwrap_or(vec![add]),
             Closure::Deleting => drain("see how to replace the pool"),
             Closure::SelectsNoNode => vec![add],

@@ -126,7 +126,7 @@ impl Cluster {
 
     /// Adds a block with its affinity, whose first addresses have these owners.
     pub fn block(self, cidr: &str, node: &str, owners: &[Value]) -> Self {
-        let name = cidr.replace(['.', '/'], "-");
+        let name = cidr.replace(['.', ':', '/'], "-");
         let entries = owners.iter().map(|owner| json!({ "secondary": owner }));
         let affinity =
             json!({"cidr": cidr, "node": node, "state": "confirmed", "deleted": "false"});

@@ -67,6 +67,6 @@ pub fn block_spec(cidr: &str, node: &str, entries: impl IntoIterator<Item = Valu
 
 /// Returns a node's block, whose first addresses have these entries.
 pub fn block(cidr: &str, node: &str, entries: impl IntoIterator<Item = Value>) -> Value {
-    let name = cidr.replace(['.', '/'], "-");
+    let name = cidr.replace(['.', ':', '/'], "-");
     calico("IPAMBlock", &name, block_spec(cidr, node, entries))
 }

@@ -4,7 +4,7 @@ use ipam_tests::lab::cluster::{Cluster, annotated};
 use serde_json::{Value, json};
 
 use crate::support::cluster::{Examined as _, printed};
-use crate::support::diagnosed::Diagnosed;
+use crate::support::diagnosed::{Diagnosed, printed_problem};
 use crate::support::fixtures::of_pod;
 use crate::support::shell::NOW;
 use crate::support::wording::wording;
@@ -31,7 +31,11 @@ fn released_at(version: &str, time: &str) -> Cluster {
 fn is_assignable(cluster: &Cluster) -> bool {
     let (items, ..) = cluster.run(&["explain", "10.0.0.1"]);
     assert_eq!(items[0]["verdict"], "cooling");
-    items[0]["assignable"].as_bool().expect("an answer")
+    let shown = printed(cluster, "explain 10.0.0.1").0;
+    let answer = shown
+        .lines()
+        .find_map(|line| line.strip_prefix("Assignable:"));
+    answer.expect("an answer").trim().starts_with("yes")
 }
 
 fn status_of_room(cluster: &Cluster) -> i32 {
@@ -99,9 +103,9 @@ fn a_release_beside_an_older_calico_promises_no_cooldown() {
 #[test]
 fn the_erased_cooldowns_of_a_full_pool_are_counted_and_kept() {
     let erased = pool_with("v3.32.1", json!({})).waiting("w", "a");
-    Diagnosed::of(&erased, &[])
-        .needs(&["pool-full"])
-        .mentions(&["7 addresses", RUNBOOK]);
+    // A complete cluster would have a handle for each address.
+    let (items, ..) = erased.run(&["doctor", "--complete", "Pod"]);
+    printed_problem(&items[0]["problems"][0]).mentions(&["pool-full", "7 addresses", RUNBOOK]);
     assert!(
         erased
             .run(&["check", "--only", "leaked", "--complete", "Pod"])

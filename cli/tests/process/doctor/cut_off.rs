@@ -59,6 +59,8 @@ fn a_deleted_pool_is_restored_before_its_pods_are_restarted() {
         text(&problem["steps"][0]["text"]).contains(RESTORING),
         "{problem:#}"
     );
+    let condition = text(&problem["steps"][1]["makeSure"]);
+    assert!(condition.contains("cannot be restored"), "{problem:#}");
     for name in ["old", "new-2"] {
         printed(
             &cluster,
@@ -68,6 +70,19 @@ fn a_deleted_pool_is_restored_before_its_pods_are_restarted() {
         .never_suggests(&["kubectl create"]);
     }
     doctor(&cluster.pool("old", "10.0.0.0/24"), false).reports(&[]);
+}
+
+#[test]
+fn a_deleted_pool_is_restored_before_a_retired_one_is_enabled() {
+    let retired = |cluster: Cluster| {
+        let pool = cluster.pool("retired", "10.1.0.0/24").disabled();
+        pool.block("10.1.0.0/29", "a", &[])
+    };
+    let found = doctor(&retired(running()), true);
+    let first = &found.needs(&["no-pool"]).problems()[0]["steps"][0];
+    assert!(text(&first["text"]).contains(RESTORING), "{first:#}");
+    let none_deleted = retired(running().pool("old", "10.0.0.0/24").disabled());
+    printed(&none_deleted, "doctor").omits(&[RESTORING]);
 }
 
 #[test]

@@ -1,10 +1,11 @@
 //! A tunnel needs room in the pools of its own encapsulation, whatever room the pods have.
 
 use ipam_tests::lab::cluster::Cluster;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::support::cluster::{printed, text};
 use crate::support::diagnosed::Diagnosed;
+use crate::support::fixtures::of_tunnel;
 use crate::support::simulated::{pool_of, prefix_lengths, with_pool_at};
 use crate::support::wording::wording;
 
@@ -158,4 +159,25 @@ fn one_leak_is_enough_for_one_tunnel() {
     Diagnosed::of(&mixed().leaking("10.1.0.0/29", "a", 1), &[])
         .suggests(&["ipamctl release", RESTART])
         .worded(&wording);
+}
+
+#[test]
+fn a_restart_is_suggested_only_for_a_tunnel_address_that_it_frees() {
+    let with_tunnels = |owners: &[Value], mode: &str| {
+        Cluster::new("v3.32.1")
+            .node("a")
+            .annotated(TUNNEL, "10.0.0.0")
+            .pool("p", "10.0.0.0/24")
+            .spec(json!({"vxlanMode": mode, "ipipMode": "Never"}))
+            .block("10.0.0.0/29", "a", owners)
+            .used("10.0.0.8/29", "a", 1)
+    };
+    let spare = with_tunnels(&[of_tunnel("a"), of_tunnel("a")], "Always");
+    printed(&spare, "doctor")
+        .mentions(&["10.0.0.1", "#spare-tunnel-addresses"])
+        .never_suggests(&["kubectl delete pod"]);
+    let unused = with_tunnels(&[of_tunnel("a")], "Never");
+    printed(&unused, "doctor")
+        .suggests(&["kubectl delete pod"])
+        .omits(&["#spare-tunnel-addresses"]);
 }

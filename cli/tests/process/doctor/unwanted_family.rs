@@ -3,6 +3,7 @@
 use ipam_tests::lab::cluster::Cluster;
 use serde_json::json;
 
+use crate::drain::owned;
 use crate::support::cluster::printed;
 use crate::support::diagnosed::Diagnosed;
 use crate::support::fixtures::of_pod;
@@ -73,4 +74,34 @@ fn the_only_family_of_the_pods_is_still_needed() {
         .pool("balancers", "fd00::/120")
         .spec(json!({"allowedUses": ["LoadBalancer"]}));
     Diagnosed::of(&cluster, &[]).needs(&["no-pool"]);
+}
+
+#[test]
+fn a_disabled_ipv4_pool_is_enabled_again_under_the_tigera_operator() {
+    for mode in ["ipipMode", "vxlanMode"] {
+        let mut cluster = after_ipv6("k8s,kdd,operator");
+        for pool in cluster.0.iter_mut().filter(|o| o["kind"] == "IPPool") {
+            let is_ipv4 = pool["metadata"]["name"] == "v4";
+            pool["spec"]["disabled"] = is_ipv4.into();
+            pool["spec"][mode] = if is_ipv4 { "Always" } else { "Never" }.into();
+        }
+        Diagnosed::of(&cluster, &[]).needs(&["no-pool"]);
+        printed(&cluster, "doctor")
+            .suggests(&[r#"/v4 --type merge -p '{"spec":{"disabled":false"#]);
+    }
+}
+
+#[test]
+fn drain_empties_the_pool_of_an_unwanted_family() {
+    let drain = |cluster_type| {
+        let owner = owned("apps/v1", "ReplicaSet", "web-7d9c");
+        let cluster = after_ipv6(cluster_type).change("Pod", owner);
+        printed(&cluster, "drain v6 --skip-templates")
+    };
+    drain("k8s,kdd,operator")
+        .suggests(&["rollout restart deployment/web"])
+        .never_suggests(&["--add-pool"]);
+    drain("k8s,kdd")
+        .suggests(&["--add-pool"])
+        .never_suggests(&["rollout restart"]);
 }

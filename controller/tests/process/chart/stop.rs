@@ -48,6 +48,8 @@ async fn emergency_stop_holds_through_upgrades() {
             assert_eq!(installation.replicas().await, 0, "{name} {flags:?}");
             assert!(notes.contains("stays stopped"), "{notes}");
             assert!(!notes.contains("ipam-operator runs"), "{notes}");
+            // Any other number would conflict with the default in the next server-side apply.
+            assert!(notes.contains("--replicas=2"), "{flags:?}: {notes}");
         }
 
         installation.scale_as_in(&notes);
