@@ -256,7 +256,7 @@ impl<'a> Trial<'a> {
 
     /// Returns the addresses that need an adoption or a reservation before pods start.
     fn to_protect(&self) -> BTreeMap<IpAddr, User> {
-        let mut users = self.endangered(&check::OF_NODES);
+        let mut users = self.endangered();
         // The status of a pod that waits for a new sandbox still has the address of its last one.
         let cache = self.facts().cache;
         let waiting = self

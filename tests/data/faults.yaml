@@ -552,7 +552,7 @@
       - [CutsPodOff by DisablePool, OtherBlockSize]
   changes:
     - file: diagnosis/src/trial/tunnels.rs
-      old: 'if «!may_close_pool» {'
+      old: 'if «!matches!(change, Change::Disable { .. } | Change::Delete(_))» {'
       new: 'true'
 
 # The lack of a pool for VXLAN tunnels is noticed only while a closed pool exists.

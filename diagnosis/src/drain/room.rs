@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ipam::audit::{AnyFinding, AnyFindingKind, FindingKind, audit_pools};
-use ipam::capacity::{Capacity, Survey};
+use ipam::capacity::Capacity;
 use ipam::pools::{Enabled, Family, Use, enabled};
 use ipam::selector::Labels;
+use ipam_inspect::named_pools::cidrs_of_pools;
 use ipam_objects::requests::PodRequest;
 use ipnet::IpNet;
 
@@ -13,7 +14,7 @@ use super::pool::Drained;
 use super::residents::Moves;
 use crate::cut_off::vxlan_tunnel;
 use crate::drain::DrainInput;
-use crate::need::{Need, PodNeeds, index_of, is_unwanted};
+use crate::need::{Need, PodNeeds, index_of, is_unwanted, usual_families};
 use crate::placement::{FAMILIES, Host, Placement, Shortfall};
 use crate::trial::{Harm, Refusal, Trial};
 
@@ -87,31 +88,33 @@ fn requests(
     counts
 }
 
-/// Returns why a new pod would get no address of a family other than that of the drained pool. One
-/// is enough, because the old pod gives its own back.
-fn other_family(survey: &mut Survey, host: &Host, need: &Need) -> Option<Shortfall> {
-    let room = need.room(survey, host);
-    (room.total() == 0).then(|| Shortfall::of_pod(host, need.family, room.reason()))
-}
-
 /// Returns the pools that take over, in the state `after` the drain. Those are the pools to which
-/// pods move, or all of the family if no pod does, and those to which a tunnel or a load balancer
-/// can move. `for_tunnels` has the pools that calico-node would ask for the tunnels.
+/// pods move, or all that a new pod can use if no pod does, and those to which a tunnel or a load
+/// balancer can move. `asked` has the pools for the tunnels, and for the other family of the pods.
 fn successors(
+    input: &DrainInput<'_>,
     pool: &Drained,
     moves: &Moves<'_>,
-    for_tunnels: &BTreeSet<IpNet>,
+    asked: &BTreeSet<IpNet>,
     room: &Elsewhere,
     after: &Capacity,
 ) -> Vec<Enabled> {
+    let usual = usual_families(&input.facts);
     let takes_over = |other: &Enabled| {
+        let family = Family::of(other.cidr);
+        if family != pool.family() {
+            let takes_probe = room.pods.is_empty() && usual.contains(&family);
+            return asked.contains(&other.cidr) || takes_probe && other.pool.allows(Use::Workload);
+        }
         let is_target = pool.target.as_ref().is_some_and(|to| to.name == other.name);
         let takes_pods = room.pods.is_empty() || room.pods.contains_key(&other.name);
-        let takes_tunnels = for_tunnels.contains(&other.cidr) && other.pool.allows(Use::Tunnel);
+        let takes_tunnels = asked.contains(&other.cidr) && other.pool.allows(Use::Tunnel);
         let takes_balancers = moves.load_balancers > 0 && other.pool.allows(Use::LoadBalancer);
         is_target || takes_pods || takes_tunnels || takes_balancers
     };
-    let mut successors = enabled(after.pool_rows(), pool.family());
+    let mut successors = FAMILIES
+        .map(|family| enabled(after.pool_rows(), family))
+        .concat();
     successors.retain(takes_over);
     successors
 }
@@ -162,7 +165,7 @@ pub(super) fn elsewhere(
     let needs_ipip = tunnels.ipip.contains(&pool.name) && !moves.pods.is_empty();
     let mut placement = Placement::new(trial.after(pool.disabling()).copy(), tunnels, now);
 
-    let for_tunnels = move_tunnels(input, pool, moves, needs_ipip, &mut placement);
+    let mut asked = move_tunnels(input, pool, moves, needs_ipip, &mut placement);
     let mut room = Elsewhere::default();
     let rows = before.pool_rows().iter().filter(|row| !row.value.disabled);
     let others: Vec<_> = rows
@@ -176,11 +179,14 @@ pub(super) fn elsewhere(
         };
         let (moving, staying): (Vec<_>, Vec<_>) =
             needs.into_iter().partition(|need| need.family == family);
-        dependent.extend(
-            staying
-                .iter()
-                .find_map(|need| other_family(&mut survey, &host, need)),
-        );
+        // One address of the other family is enough, because the old pod gives its own back.
+        for need in &staying {
+            let left = need.room(&mut survey, &host);
+            asked.extend(cidrs_of_pools(input.facts.pools, &left.pools).unwrap_or_default());
+            if left.total() == 0 {
+                dependent.push(Shortfall::of_pod(&host, need.family, left.reason()));
+            }
+        }
         for ip in placement.pods(&host, &moving, count).ips {
             if let Some((name, _)) = others.iter().find(|(_, cidr)| cidr.contains(&ip)) {
                 *room.pods.entry((*name).clone()).or_default() += 1;
@@ -204,7 +210,7 @@ pub(super) fn elsewhere(
     );
 
     let placed = placement.finish();
-    let successors = successors(pool, moves, &for_tunnels, &room, &placed.capacity);
+    let successors = successors(input, pool, moves, &asked, &room, &placed.capacity);
     room.findings = harmful_pools(input, &successors, &placed.capacity);
     room.successors = successors.iter().map(|pool| pool.cidr).collect();
     let (of_tunnels, others) = placed

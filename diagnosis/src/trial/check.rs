@@ -170,9 +170,6 @@ impl Refusal {
     }
 }
 
-/// The uses for which nodes request addresses.
-pub(super) const OF_NODES: [Use; 2] = [Use::Workload, Use::Tunnel];
-
 impl Trial<'_> {
     /// Returns the worst that a change would do.
     pub(super) fn harm_of(&self, change: &Change) -> Option<Harm> {
@@ -258,7 +255,7 @@ impl Trial<'_> {
             // A pool that another one has masked may take over.
             Change::Disable { .. } | Change::Delete(_) => cidrs_of(self.facts().pools),
             Change::Configure(Setting::StrictAffinity(true)) => Vec::new(),
-            Change::Configure(_) => self.used_pools(&OF_NODES),
+            Change::Configure(_) => self.pools_of_pods(),
         };
         let users = self.subject.users_in(&reach);
         if users.is_empty() {
@@ -279,13 +276,14 @@ impl Trial<'_> {
             .collect()
     }
 
-    /// Returns the ranges of the pools for these uses that have blocks, or serve requests without a name.
-    fn used_pools(&self, uses: &[Use]) -> Vec<IpNet> {
+    /// Returns the ranges of the pools that have blocks, or that serve pods which do not name them.
+    fn pools_of_pods(&self) -> Vec<IpNet> {
         let facts = self.facts();
         let ranges = facts.pools.iter().filter_map(|row| {
             let cidr = row.value.cidr.clone().ok()?;
             let is_used = !serves_only_by_name(&row.value) || facts.has_blocks(cidr);
-            (is_used && uses.iter().any(|purpose| row.value.allows(*purpose))).then_some(cidr)
+            let is_of_nodes = row.value.allows(Use::Workload) || row.value.allows(Use::Tunnel);
+            (is_used && is_of_nodes).then_some(cidr)
         });
         ranges.collect()
     }
@@ -342,12 +340,12 @@ impl Trial<'_> {
         Some(need)
     }
 
-    /// Returns the addresses in use that can be assigned for one of these uses.
-    pub(crate) fn endangered(&self, uses: &[Use]) -> BTreeMap<IpAddr, User> {
+    /// Returns the addresses in use that a new pod can get.
+    pub(crate) fn endangered(&self) -> BTreeMap<IpAddr, User> {
         if self.facts().scope.of_cluster().is_some() {
             return BTreeMap::new();
         }
-        self.endangered_in(&self.used_pools(uses))
+        self.endangered_in(&self.pools_of_pods())
     }
 
     /// Returns the addresses in use that can be assigned in these ranges.

@@ -166,13 +166,14 @@ fn a_restart_is_suggested_only_for_a_tunnel_address_that_it_frees() {
     let with_tunnels = |owners: &[Value], mode: &str| {
         Cluster::new("v3.32.1")
             .node("a")
-            .annotated(TUNNEL, "10.0.0.0")
             .pool("p", "10.0.0.0/24")
             .spec(json!({"vxlanMode": mode, "ipipMode": "Never"}))
             .block("10.0.0.0/29", "a", owners)
             .used("10.0.0.8/29", "a", 1)
     };
-    let spare = with_tunnels(&[of_tunnel("a"), of_tunnel("a")], "Always");
+    let reports_first = json!({"metadata": {"annotations": {TUNNEL: "10.0.0.0"}}});
+    let spare =
+        with_tunnels(&[of_tunnel("a"), of_tunnel("a")], "Always").change("Node", reports_first);
     printed(&spare, "doctor")
         .mentions(&["10.0.0.1", "#spare-tunnel-addresses"])
         .never_suggests(&["kubectl delete pod"]);

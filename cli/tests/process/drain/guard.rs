@@ -1,10 +1,10 @@
 //! `drain` replaces no pod that `doctor` would keep. Each harmful cluster has a harmless twin.
 
-use ipam_tests::lab::cluster::Cluster;
+use ipam_tests::lab::cluster::{Cluster, annotated};
 use serde_json::{Value, json};
 
 use super::outages::{DISABLE, plan};
-use crate::drain::{advice, commands_with_probe, owned, printed_plan};
+use crate::drain::{Workloads as _, advice, commands_with_probe, owned, printed_plan};
 use crate::support::fixtures::{of_pod, of_tunnel};
 
 const RESTART: &str = "rollout restart statefulset/db";
@@ -35,29 +35,80 @@ fn one_node() -> Cluster {
         .with(json!({"metadata": {"namespace": "other"}, "spec": {"hostNetwork": true}}))
 }
 
+/// Returns two dual-stack pods, of which `db-0` is in the pool `old`. Only the IPv6 addresses of so
+/// many are allocated, in the pool `six` with these fields.
+fn dual_stack(allocated: usize, six: Value) -> Cluster {
+    let owners = [of_pod("db-0", "a"), of_pod("web", "a")];
+    let mut pools = one_node()
+        .pool("old", "10.0.0.0/24")
+        .pool("new", "10.1.0.0/24")
+        .pool("six", "fd00::/120")
+        .spec(six)
+        .block("10.0.0.0/29", "a", &owners[..1])
+        .block("10.1.0.0/29", "a", &owners[1..]);
+    if allocated > 0 {
+        pools = pools.block("fd00::/125", "a", &owners[..allocated]);
+    }
+    let with_db = with_pod(pools, "db-0", ["10.0.0.0", "fd00::"]).with(of_db());
+    with_pod(with_db, "web", ["10.1.0.0", "fd00::1"])
+}
+
 #[test]
 fn no_pod_is_replaced_while_it_could_get_a_used_address_of_the_other_family() {
-    let cluster = |owners_of_ipv6: &[Value]| {
-        let pools = one_node()
-            .pool("old", "10.0.0.0/24")
-            .pool("new", "10.1.0.0/24")
-            .pool("six", "fd00::/120")
-            .block("10.0.0.0/29", "a", &[of_pod("db-0", "a")])
-            .block("10.1.0.0/29", "a", &[of_pod("web", "a")])
-            .block("fd00::/125", "a", owners_of_ipv6);
-        let with_db = with_pod(pools, "db-0", ["10.0.0.0", "fd00::"]).with(of_db());
-        with_pod(with_db, "web", ["10.1.0.0", "fd00::1"])
-    };
-    let owners = [of_pod("db-0", "a"), of_pod("web", "a")];
-    printed_plan(&plan(&cluster(&owners))).suggests(&[DISABLE, RESTART]);
-    let harmful = plan(&cluster(&owners[..1]));
+    printed_plan(&plan(&dual_stack(2, json!({})))).suggests(&[DISABLE, RESTART]);
+    let harmful = plan(&dual_stack(1, json!({})));
     assert_eq!(commands_with_probe(&harmful), ["ipamctl adopt"]);
     printed_plan(&harmful).mentions(&["fd00::1"]);
 }
 
 #[test]
+fn a_manual_pool_of_the_other_family_counts_even_without_blocks() {
+    let manual = |allocated| {
+        dual_stack(allocated, json!({"assignmentMode": "Manual"}))
+            .change("Namespace", annotated("ipv6pools", r#"["six"]"#))
+    };
+    printed_plan(&plan(&manual(2))).suggests(&[DISABLE, RESTART]);
+    assert_eq!(commands_with_probe(&plan(&manual(0))), ["ipamctl adopt"]);
+}
+
+#[test]
+fn mismatched_blocks_of_the_other_family_come_first() {
+    printed_plan(&plan(&dual_stack(2, json!({"blockSize": 122}))))
+        .mentions(&["block-size-mismatch"])
+        .never_suggests(&[RESTART]);
+}
+
+#[test]
+fn a_pool_that_no_replacement_uses_does_not_stop_the_drain() {
+    let cluster = dual_stack(2, json!({}))
+        .pool("spare", "10.2.0.0/24")
+        .spec(json!({"nodeSelector": "zone == 'none'"}))
+        .service("dns", "10.2.0.10");
+    printed_plan(&plan(&cluster)).suggests(&[DISABLE, RESTART]);
+}
+
+#[test]
+fn a_template_is_not_changed_while_its_pods_could_return_to_a_used_address() {
+    let names_pool = || annotated("ipv4pools", r#"["old"]"#);
+    let cluster = one_node()
+        .pool("old", "10.0.0.0/24")
+        .pool("new", "10.1.0.0/24")
+        .block("10.0.0.0/29", "a", &[of_pod("db-0", "a")])
+        .pod("db-0", "a", "10.0.0.0")
+        .with(of_db())
+        .with(names_pool())
+        .workload("apps/v1", "StatefulSet", "db", names_pool());
+    let patch = "patch statefulset/db";
+    printed_plan(&plan(&cluster)).suggests(&[patch, DISABLE]);
+    let unallocated = cluster.clone().pod("web", "a", "10.0.0.1");
+    assert_eq!(commands_with_probe(&plan(&unallocated)), ["ipamctl adopt"]);
+    let of_service = cluster.service("dns", "10.0.0.0");
+    assert_eq!(commands_with_probe(&plan(&of_service)), ["ipamctl doctor"]);
+}
+
+#[test]
 fn no_pod_moves_to_a_vxlan_pool_without_tunnels() {
-    let cluster = |uses: &[&str]| {
+    let cluster = |uses: &[&str], owner: Value| {
         one_node()
             .pool("old", "10.0.0.0/24")
             .pool("new", "10.1.0.0/24")
@@ -65,12 +116,15 @@ fn no_pod_moves_to_a_vxlan_pool_without_tunnels() {
             .spec(json!({ "allowedUses": uses }))
             .block("10.0.0.0/29", "a", &[of_pod("db-0", "a")])
             .pod("db-0", "a", "10.0.0.0")
-            .with(of_db())
+            .with(owner)
     };
-    printed_plan(&plan(&cluster(&["Workload", "Tunnel"]))).suggests(&[DISABLE, RESTART]);
-    printed_plan(&plan(&cluster(&["Workload"])))
-        .mentions(&["ns/db-0", "#a-pool-for-vxlan-tunnels"])
-        .never_suggests(&[DISABLE, RESTART]);
+    printed_plan(&plan(&cluster(&["Workload", "Tunnel"], of_db()))).suggests(&[DISABLE, RESTART]);
+    // No step replaces the pod of a Job, but the next one would use the new pool.
+    for owner in [of_db(), owned("batch/v1", "Job", "import")] {
+        printed_plan(&plan(&cluster(&["Workload"], owner)))
+            .mentions(&["ns/db-0", "#a-pool-for-vxlan-tunnels"])
+            .never_suggests(&[DISABLE, RESTART]);
+    }
 }
 
 #[test]

@@ -1,43 +1,49 @@
 //! The steps that take the place of those which would start or replace pods, if that does harm.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ipam::pools::Use;
 use ipam_inspect::adoption::case_in_any_pool;
 
-use super::super::residents::{Remedy, Resident};
+use super::super::residents::Remedy;
 use super::super::room::Elsewhere;
 use super::{Plan, Stage, step};
 use crate::restarts::{Obstacle, Successors};
 use crate::{Affected, Command, Step, adopt_or_doctor};
 
-impl<'a> Plan<'a> {
-    /// Returns the residents whose pods a step replaces, or asks a person to replace.
-    fn replaced(&self) -> impl Iterator<Item = &'a Resident> {
-        let all = self.residents.all.iter();
-        all.filter(|r| r.remedy.replaces_pods() || r.remedy.forbids_restart())
-    }
-
+impl Plan<'_> {
     /// Returns a step if a pod, a tunnel or a load balancer could get an address that is in use.
     pub(super) fn protect_addresses(&self, room: &Elsewhere) -> Option<Stage> {
+        let has_pods_with = |is_meant: fn(Remedy) -> bool| {
+            let mut all = self.residents.all.iter();
+            all.any(|resident| is_meant(resident.remedy) && !resident.members.is_empty())
+        };
+        // These pods are replaced before the pool is disabled, and so may return to it.
+        let may_return = !self.pool.is_closed
+            && has_pods_with(|r| r == Remedy::TemplateAnnotation || r.forbids_restart());
         let drained = self.trial.after(self.pool.disabling());
-        let mut users = drained.endangered_in(&room.successors);
-        // The findings cover the nodes and Services in these pools, and their steps come first.
-        users.retain(|_, user| user.can_be_protected());
+        let trial = if may_return { self.trial } else { &drained };
+        let mut users = trial.endangered_in(&room.successors);
         let has_probe = !self.pool.is_closed && self.pool.allows(Use::Workload);
-        if room.findings.is_empty() && (has_probe || self.replaced().next().is_some()) {
-            users.extend(drained.endangered(&[Use::Workload]));
+        if has_probe || has_pods_with(|r| r.replaces_pods() || r.forbids_restart()) {
+            users.extend(trial.endangered());
         }
-        if users.is_empty() {
+        // The findings cover the nodes and Services in the pools that take over.
+        users.retain(|_, user| user.can_be_protected());
+        let mut ips: BTreeSet<_> = users.into_keys().collect();
+        if may_return {
+            ips.extend(trial.unreserved_external_addresses(std::slice::from_ref(&self.pool.row)));
+        }
+        if ips.is_empty() {
             return None;
         }
         let description = format!(
             "A pod that moves could get an address that is already in use but has no allocation \
              ({}). Protect these addresses first.",
-            Affected::of(users.keys()).phrase(3)
+            Affected::of(&ips).phrase(3)
         );
-        let cases = users
-            .keys()
+        let cases = ips
+            .iter()
             .map(|ip| self.input.facts.case(*ip, case_in_any_pool));
         let command = match cases.collect::<Option<Vec<_>>>() {
             Some(cases) => adopt_or_doctor(&cases),
@@ -53,7 +59,7 @@ impl<'a> Plan<'a> {
         let successors = Successors::new(facts, facts.requests?, drained);
         let held = self.held_workloads();
         let mut found = BTreeMap::new();
-        for resident in self.replaced() {
+        for resident in &self.residents.all {
             let member = |name: &String| facts.cache.pod_id(&resident.namespace, name);
             // The drain has found room for its own pods.
             for pod in resident.members.iter().filter_map(member) {

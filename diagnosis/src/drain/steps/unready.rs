@@ -3,10 +3,9 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use ipam_accounting::plural::quantity;
-
 use super::super::residents::{Remedy, WorkloadName, rolls};
 use super::{Plan, Stage, step};
+use crate::Affected;
 use crate::placement::Host;
 
 /// Number of nodes that a step names.
@@ -21,20 +20,10 @@ pub(super) struct UnreadyNodes<'a>(BTreeSet<&'a str>);
 
 impl fmt::Display for UnreadyNodes<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let names = self
-            .0
-            .iter()
-            .copied()
-            .take(NAMED)
-            .collect::<Vec<_>>()
-            .join(", ");
+        let names = Affected::of(&self.0).phrase(NAMED);
         match self.0.len() {
             1 => write!(f, "node {names} is not ready"),
-            count if count <= NAMED => write!(f, "nodes {names} are not ready"),
-            count => {
-                let others = quantity(count - NAMED, "other", "others");
-                write!(f, "nodes {names} and {others} are not ready")
-            }
+            _ => write!(f, "nodes {names} are not ready"),
         }
     }
 }

@@ -26,6 +26,17 @@ fn residents<'a>(plan: &'a Value, description: &str) -> Vec<&'a Value> {
     list(&plan["items"]).iter().filter(is_named).collect()
 }
 
+/// Returns whether a plan leaves a doubt or a decision to a person, and not only a wait.
+fn addresses_person(plan: &Value) -> bool {
+    let is_decision = |stage: &Value| {
+        list(&stage["commands"]).is_empty()
+            && residents(plan, text(&stage["description"])).is_empty()
+    };
+    let stages = list(&plan["summary"]["steps"]);
+    let has_doubt = stages.is_empty() && !list(&plan["summary"]["reasons"]).is_empty();
+    has_doubt || stages.iter().any(is_decision)
+}
+
 fn with_disabled(world: &World, pool: &str) -> World {
     let copy = world.clone();
     // The last step has deleted the pool.
@@ -38,14 +49,29 @@ fn with_disabled(world: &World, pool: &str) -> World {
 }
 
 impl Person {
-    /// Drains a pool of the person's own choice.
+    /// Drains a pool of the person's own choice, and follows `doctor` where the drain refers to it.
     pub fn follow_drain(&mut self, pool: &str) -> Ending {
-        match self.drain(pool) {
-            Ok(()) => Ending::PoolDeleted,
-            // The drain has referred to `doctor`.
-            Err(Stop::BeginsAgain) => Ending::StepForPerson,
-            Err(Stop::Ends(ending)) => ending,
+        for _ in 0..MAX_ROUNDS {
+            match self.drain(pool) {
+                Ok(()) => return Ending::PoolDeleted,
+                Err(Stop::Ends(ending)) => return ending,
+                Err(Stop::BeginsAgain) => {}
+            }
+            let earlier_steps = self.log.steps.len();
+            match self.follow_doctor() {
+                Ending::Healthy if !self.world.has_pool(pool) => return Ending::PoolDeleted,
+                Ending::Healthy if self.log.steps.len() == earlier_steps => break,
+                Ending::Healthy => {}
+                ending => return ending,
+            }
         }
+        self.fail(
+            None,
+            (
+                Rule::NeverEnds,
+                "doctor has nothing to do for the drain".into(),
+            ),
+        )
     }
 
     /// Succeeds once the pool is deleted.
@@ -81,6 +107,9 @@ impl Person {
                 return Ok(());
             }
             if progress == (self.log.steps.len(), target.clone()) {
+                if !addresses_person(&plan) {
+                    break;
+                }
                 return Err(Stop::Ends(Ending::StepForPerson));
             }
         }
