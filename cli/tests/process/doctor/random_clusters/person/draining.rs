@@ -52,12 +52,12 @@ impl Person {
     /// Drains a pool of the person's own choice, and follows `doctor` where the drain refers to it.
     pub fn follow_drain(&mut self, pool: &str) -> Ending {
         for _ in 0..MAX_ROUNDS {
+            let earlier_steps = self.log.steps.len();
             match self.drain(pool) {
                 Ok(()) => return Ending::PoolDeleted,
                 Err(Stop::Ends(ending)) => return ending,
                 Err(Stop::BeginsAgain) => {}
             }
-            let earlier_steps = self.log.steps.len();
             match self.follow_doctor() {
                 Ending::Healthy if !self.world.has_pool(pool) => return Ending::PoolDeleted,
                 Ending::Healthy if self.log.steps.len() == earlier_steps => break,
