@@ -266,7 +266,7 @@ impl<S: Datastore, C: Clock, L: Recheck, P: ExecutionGuard> Executor<'_, S, C, L
                 |_| true,
                 async |ipam| {
                     ipam.without_cleanup()
-                        .release_ips_resumably(&exact, rows.known, &rows.earlier)
+                        .release_ips_after(&exact, rows.known, &rows.earlier)
                         .await
                 },
             )

@@ -111,14 +111,29 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     ///
     /// That requires the revision of each handle from before the release. So a block is not written
     /// while the store fails to answer for one of its handles, and a handle is not written while the
-    /// outcome for one of its blocks is unknown. That includes the `earlier` releases, which the
-    /// caller has yet to finish.
+    /// outcome for one of its blocks is unknown.
     ///
     /// # Errors
     /// Those of [`Ipam::release_ips`].
     // Public only for the other crates of this repository.
     #[doc(hidden)]
     pub async fn release_ips_resumably(
+        &self,
+        releases: &[Release],
+        known: &mut KnownHandles,
+    ) -> Result<(ReleaseReport, Vec<UnfinishedHandle>), Error> {
+        self.release_ips_after(releases, known, &EarlierReleases::default())
+            .await
+    }
+
+    /// Does the same as [`Ipam::release_ips_resumably`]. A handle also waits for the `earlier`
+    /// releases, which the caller has yet to finish.
+    ///
+    /// # Errors
+    /// Those of [`Ipam::release_ips`].
+    // Public only for the other crates of this repository.
+    #[doc(hidden)]
+    pub async fn release_ips_after(
         &self,
         releases: &[Release],
         known: &mut KnownHandles,

@@ -1,4 +1,4 @@
-//! Every public item of release fa659d7, as a user can use it.
+//! Every public item of release 4db80ea, as a user can use it.
 
 macro_rules! released { () => {
     // Not checked: ipam::Datastore: an impl by a user, because the trait has a blanket impl
@@ -666,6 +666,8 @@ macro_rules! released { () => {
     /* ipam::Ipam::collecting */ const _: () = { fn check<'this, S, C>(arguments: (&'this ipam::Ipam<S, C>, bool)) -> Returns<ipam::Ipam<S, &'this C>> where S: ipam::Datastore, C: ipam::Clock { call2(arguments, <ipam::Ipam<S, C>>::collecting) } };
     /* ipam::Ipam::ensure_block */ const _: () = { fn check<'this, S, C>(arguments: (&'this ipam::Ipam<S, C>, &ipam::EnsureBlock)) -> Returns<impl Future<Output = std::result::Result<ipam::EnsuredBlocks, ipam::Error>>> where S: ipam::Datastore, C: ipam::Clock { call2(arguments, <ipam::Ipam<S, C>>::ensure_block) } };
     /* ipam::Ipam::ensure_block */ const _: () = { fn check<'this, S, C>(arguments: (&'this ipam::Ipam<S, C>, &ipam::EnsureBlock)) where S: ipam::Datastore, C: ipam::Clock { is_send(call2(arguments, <ipam::Ipam<S, C>>::ensure_block)) } };
+    /* ipam::Ipam::finish_handle */ const _: () = { fn check<'this, S, C>(arguments: (&'this ipam::Ipam<S, C>, &mut ipam::release::UnfinishedHandle)) -> Returns<impl Future<Output = std::result::Result<ipam::release::HandleProgress, ipam::StoreError>>> where S: ipam::Datastore, C: ipam::Clock { call2(arguments, <ipam::Ipam<S, C>>::finish_handle) } };
+    /* ipam::Ipam::finish_handle */ const _: () = { fn check<'this, S, C>(arguments: (&'this ipam::Ipam<S, C>, &mut ipam::release::UnfinishedHandle)) where S: ipam::Datastore, C: ipam::Clock { is_send(call2(arguments, <ipam::Ipam<S, C>>::finish_handle)) } };
     /* ipam::Ipam::get_config */ const _: () = { fn check<'this, S, C>(arguments: (&'this ipam::Ipam<S, C>,)) -> Returns<impl Future<Output = std::result::Result<ipam::Config, ipam::Error>>> where S: ipam::Datastore, C: ipam::Clock { call1(arguments, <ipam::Ipam<S, C>>::get_config) } };
     /* ipam::Ipam::get_config */ const _: () = { fn check<'this, S, C>(arguments: (&'this ipam::Ipam<S, C>,)) where S: ipam::Datastore, C: ipam::Clock { is_send(call1(arguments, <ipam::Ipam<S, C>>::get_config)) } };
     /* ipam::Ipam::get_config_on_windows */ const _: () = { fn check<'this, S, C>(arguments: (&'this ipam::Ipam<S, C>,)) -> Returns<impl Future<Output = std::result::Result<ipam::Config, ipam::Error>>> where S: ipam::Datastore, C: ipam::Clock { call1(arguments, <ipam::Ipam<S, C>>::get_config_on_windows) } };
@@ -693,6 +695,8 @@ macro_rules! released { () => {
     /* ipam::Ipam::release_ips */ const _: () = { fn check<'this, S, C>(arguments: (&'this ipam::Ipam<S, C>, &[ipam::Release])) where S: ipam::Datastore, C: ipam::Clock { is_send(call2(arguments, <ipam::Ipam<S, C>>::release_ips)) } };
     /* ipam::Ipam::release_ips_knowing */ const _: () = { fn check<'this, S, C>(arguments: (&'this ipam::Ipam<S, C>, &[ipam::Release], &mut ipam::KnownHandles)) -> Returns<impl Future<Output = std::result::Result<ipam::release::ReleaseReport, ipam::Error>>> where S: ipam::Datastore, C: ipam::Clock { call3(arguments, <ipam::Ipam<S, C>>::release_ips_knowing) } };
     /* ipam::Ipam::release_ips_knowing */ const _: () = { fn check<'this, S, C>(arguments: (&'this ipam::Ipam<S, C>, &[ipam::Release], &mut ipam::KnownHandles)) where S: ipam::Datastore, C: ipam::Clock { is_send(call3(arguments, <ipam::Ipam<S, C>>::release_ips_knowing)) } };
+    /* ipam::Ipam::release_ips_resumably */ const _: () = { fn check<'this, S, C>(arguments: (&'this ipam::Ipam<S, C>, &[ipam::Release], &mut ipam::KnownHandles)) -> Returns<impl Future<Output = std::result::Result<(ipam::release::ReleaseReport, std::vec::Vec<ipam::release::UnfinishedHandle>), ipam::Error>>> where S: ipam::Datastore, C: ipam::Clock { call3(arguments, <ipam::Ipam<S, C>>::release_ips_resumably) } };
+    /* ipam::Ipam::release_ips_resumably */ const _: () = { fn check<'this, S, C>(arguments: (&'this ipam::Ipam<S, C>, &[ipam::Release], &mut ipam::KnownHandles)) where S: ipam::Datastore, C: ipam::Clock { is_send(call3(arguments, <ipam::Ipam<S, C>>::release_ips_resumably)) } };
     /* ipam::Ipam::release_ips_with_handles */ const _: () = { fn check<'this, S, C>(arguments: (&'this ipam::Ipam<S, C>, &[ipam::Release], &mut ipam::KnownHandles)) -> Returns<impl Future<Output = std::result::Result<ipam::release::ReleaseReport, ipam::Error>>> where S: ipam::Datastore, C: ipam::Clock { call3(arguments, <ipam::Ipam<S, C>>::release_ips_with_handles) } };
     /* ipam::Ipam::release_ips_with_handles */ const _: () = { fn check<'this, S, C>(arguments: (&'this ipam::Ipam<S, C>, &[ipam::Release], &mut ipam::KnownHandles)) where S: ipam::Datastore, C: ipam::Clock { is_send(call3(arguments, <ipam::Ipam<S, C>>::release_ips_with_handles)) } };
     /* ipam::Ipam::release_pool_affinities */ const _: () = { fn check<'this, S, C>(arguments: (&'this ipam::Ipam<S, C>, ipnet::IpNet)) -> Returns<impl Future<Output = std::result::Result<(), ipam::Error>>> where S: ipam::Datastore, C: ipam::Clock { call2(arguments, <ipam::Ipam<S, C>>::release_pool_affinities) } };
@@ -1625,6 +1629,7 @@ macro_rules! released { () => {
     /* ipam::audit::Installation::hints */ const _: () = { fn check(value: &ipam::audit::Installation) { if let ipam::audit::Installation { hints: field, .. } = value { let _: *const ipam::audit::AssignerHints = field; } } };
     /* ipam::audit::Installation::is_canal */ const _: () = { fn check(value: &ipam::audit::Installation) { if let ipam::audit::Installation { is_canal: field, .. } = value { let _: *const bool = field; } } };
     /* ipam::audit::Installation::is_type_unknown */ const _: () = { fn check(value: &ipam::audit::Installation) { if let ipam::audit::Installation { is_type_unknown: field, .. } = value { let _: *const bool = field; } } };
+    /* ipam::audit::Installation::only_family */ const _: () = { fn check(value: &ipam::audit::Installation) { if let ipam::audit::Installation { only_family: field, .. } = value { let _: *const std::option::Option<ipam::Family> = field; } } };
     /* ipam::audit::Installation::requires_dual_stack */ const _: () = { fn check(value: &ipam::audit::Installation) { if let ipam::audit::Installation { requires_dual_stack: field, .. } = value { let _: *const bool = field; } } };
     /* ipam::audit::Installation::takes_over */ const _: () = { fn check(value: &ipam::audit::Installation) { if let ipam::audit::Installation { takes_over: field, .. } = value { let _: *const bool = field; } } };
     /* ipam::audit::Installation::tunnel_pools */ const _: () = { fn check(value: &ipam::audit::Installation) { if let ipam::audit::Installation { tunnel_pools: field, .. } = value { let _: *const std::option::Option<ipam::audit::TunnelPools> = field; } } };
@@ -1649,6 +1654,7 @@ macro_rules! released { () => {
     /* ipam::audit::IpamScope::of_installation */ const _: () = { fn check(arguments: (&ipam_accounting::Inventory, ipam::audit::MissingKinds, &ipam::audit::Installation)) -> Returns<ipam::audit::IpamScope> { call3(arguments, <ipam::audit::IpamScope>::of_installation) } };
     /* ipam::audit::IpamScope::of_node */ const _: () = { fn check<'this>(arguments: (&'this ipam::audit::IpamScope, ipam_accounting::facts::NodeId)) -> Returns<std::option::Option<ipam::audit::OtherIpam>> { call2(arguments, <ipam::audit::IpamScope>::of_node) } };
     /* ipam::audit::IpamScope::requires_dual_stack */ const _: () = { fn check<'this>(arguments: (&'this ipam::audit::IpamScope,)) -> Returns<bool> { call1(arguments, <ipam::audit::IpamScope>::requires_dual_stack) } };
+    /* ipam::audit::IpamScope::still_requested */ const _: () = { fn check<'this>(arguments: (&'this ipam::audit::IpamScope, std::vec::Vec<ipam::Family>)) -> Returns<std::vec::Vec<ipam::Family>> { call2(arguments, <ipam::audit::IpamScope>::still_requested) } };
     /* ipam::audit::IpamScope::trusts_plugin */ const _: () = { fn check<'this>(arguments: (&'this ipam::audit::IpamScope, &ipam_accounting::Inventory, ipam_accounting::facts::NodeId, std::net::IpAddr)) -> Returns<bool> { call4(arguments, <ipam::audit::IpamScope>::trusts_plugin) } };
     /* ipam::audit::IpamScope::usage_findings */ const _: () = { fn check<'this>(arguments: (&'this ipam::audit::IpamScope, &ipam_accounting::Inventory, std::vec::Vec<ipam::Row<ipam::model::PoolKind>>, std::vec::Vec<ipam::Row<ipam::model::ReservationKind>>, &std::collections::BTreeSet<std::net::IpAddr>)) -> Returns<std::vec::Vec<ipam::audit::AnyFinding>> { call5(arguments, <ipam::audit::IpamScope>::usage_findings) } };
     /* ipam::audit::IpamScope::with_pools */ const _: () = { fn check(arguments: (ipam::audit::IpamScope, &ipam_accounting::Inventory, &[ipam::Row<ipam::model::PoolKind>])) -> Returns<ipam::audit::IpamScope> { call3(arguments, <ipam::audit::IpamScope>::with_pools) } };
@@ -2719,6 +2725,17 @@ macro_rules! released { () => {
     /* ipam::pools::Enabled::pool */ const _: () = { fn check(value: &ipam::pools::Enabled) { if let ipam::pools::Enabled { pool: field, .. } = value { let _: *const ipam::Pool = field; } } };
     /* ipam::pools::Family */ const _: () = { fn check(value: std::marker::PhantomData<ipam::pools::Family>) -> std::marker::PhantomData<ipam::Family> { value } };
     /* ipam::pools::Family */ const _: () = { use ipam::pools::Family as _; };
+    /* ipam::pools::NotForNode */ const _: () = { fn check(value: &ipam::pools::NotForNode) { match *value { ipam::pools::NotForNode::Manual { .. } => {} ipam::pools::NotForNode::NotSelected { .. } => {} } } };
+    /* ipam::pools::NotForNode */ const _: () = { use ipam::pools::NotForNode as _; };
+    /* ipam::pools::NotForNode: Clone */ const _: () = { trait Check: std::clone::Clone {} impl Check for ipam::pools::NotForNode {} };
+    /* ipam::pools::NotForNode: Copy */ const _: () = { trait Check: std::marker::Copy {} impl Check for ipam::pools::NotForNode {} };
+    /* ipam::pools::NotForNode: Debug */ const _: () = { trait Check: std::fmt::Debug {} impl Check for ipam::pools::NotForNode {} };
+    /* ipam::pools::NotForNode: Eq */ const _: () = { trait Check: std::cmp::Eq {} impl Check for ipam::pools::NotForNode {} };
+    /* ipam::pools::NotForNode: PartialEq */ const _: () = { trait Check: std::cmp::PartialEq {} impl Check for ipam::pools::NotForNode {} };
+    /* ipam::pools::NotForNode::Manual */ const _: () = { assert!(ipam::pools::NotForNode::Manual as i128 == 0); };
+    /* ipam::pools::NotForNode::Manual */ const _: () = { fn check() -> ipam::pools::NotForNode { ipam::pools::NotForNode::Manual } };
+    /* ipam::pools::NotForNode::NotSelected */ const _: () = { assert!(ipam::pools::NotForNode::NotSelected as i128 == 1); };
+    /* ipam::pools::NotForNode::NotSelected */ const _: () = { fn check() -> ipam::pools::NotForNode { ipam::pools::NotForNode::NotSelected } };
     /* ipam::pools::PoolClaim */ const _: () = { fn check(value: std::marker::PhantomData<ipam::pools::PoolClaim>) -> std::marker::PhantomData<ipam::pools::QualifiedPools> { value } };
     /* ipam::pools::PoolClaim */ const _: () = { use ipam::pools::PoolClaim as _; };
     /* ipam::pools::PoolError */ const _: () = { fn check(value: &ipam::pools::PoolError) { match *value { ipam::pools::PoolError::NoQualifiedPool { .. } => {} ipam::pools::PoolError::Unknown { .. } => {} ipam::pools::PoolError::WrongFamily { .. } => {} ipam::pools::PoolError::NoneForNode { .. } => {} ipam::pools::PoolError::BadSelector { .. } => {} ipam::pools::PoolError::EmptyReserve { .. } => {} ipam::pools::PoolError::NotInPool { .. } => {} ipam::pools::PoolError::UseNotAllowed { .. } => {} _ => {} } } };
@@ -2828,6 +2845,8 @@ macro_rules! released { () => {
     /* ipam::pools::qualify */ const _: () = { use ipam::pools::qualify as _; };
     /* ipam::pools::qualify_borrowed */ const _: () = { fn check<'a>(arguments: (&[ipam::Row<ipam::model::PoolKind>], &'a [ipam::pools::Enabled], &ipam::pools::PoolRequest<'_>, impl std::ops::FnMut(&str, &'static str))) -> Returns<std::result::Result<std::vec::Vec<&'a ipam::pools::Enabled>, ipam::pools::PoolError>> { call4(arguments, ipam::pools::qualify_borrowed) } };
     /* ipam::pools::qualify_borrowed */ const _: () = { use ipam::pools::qualify_borrowed as _; };
+    /* ipam::pools::why_not_for_node */ const _: () = { fn check(arguments: (&ipam::pools::Enabled, &ipam::selector::Labels)) -> Returns<std::option::Option<ipam::pools::NotForNode>> { call2(arguments, ipam::pools::why_not_for_node) } };
+    /* ipam::pools::why_not_for_node */ const _: () = { use ipam::pools::why_not_for_node as _; };
     /* ipam::promote */ const _: () = { use ipam::promote::{self as _}; };
     /* ipam::promote::PromoteError */ const _: () = { fn check(value: std::marker::PhantomData<ipam::promote::PromoteError>) -> std::marker::PhantomData<ipam::Error> { value } };
     /* ipam::promote::PromoteError */ const _: () = { use ipam::promote::PromoteError as _; };
@@ -2870,6 +2889,24 @@ macro_rules! released { () => {
     /* ipam::queries::reserved_in */ const _: () = { fn check<'a>(arguments: (ipnet::IpNet, impl std::iter::IntoIterator<Item = &'a ipam::Reservation>)) -> Returns<u128> { call2(arguments, ipam::queries::reserved_in) } };
     /* ipam::queries::reserved_in */ const _: () = { use ipam::queries::reserved_in as _; };
     /* ipam::release */ const _: () = { use ipam::release::{self as _}; };
+    /* ipam::release::HandleProgress */ const _: () = { fn check(value: &ipam::release::HandleProgress) { match *value { ipam::release::HandleProgress::Corrected { .. } => {} ipam::release::HandleProgress::Changed { .. } => {} ipam::release::HandleProgress::Waiting { .. } => {} } } };
+    /* ipam::release::HandleProgress */ const _: () = { use ipam::release::HandleProgress as _; };
+    /* ipam::release::HandleProgress: Clone */ const _: () = { trait Check: std::clone::Clone {} impl Check for ipam::release::HandleProgress {} };
+    /* ipam::release::HandleProgress: Copy */ const _: () = { trait Check: std::marker::Copy {} impl Check for ipam::release::HandleProgress {} };
+    /* ipam::release::HandleProgress: Debug */ const _: () = { trait Check: std::fmt::Debug {} impl Check for ipam::release::HandleProgress {} };
+    /* ipam::release::HandleProgress: Eq */ const _: () = { trait Check: std::cmp::Eq {} impl Check for ipam::release::HandleProgress {} };
+    /* ipam::release::HandleProgress: PartialEq */ const _: () = { trait Check: std::cmp::PartialEq {} impl Check for ipam::release::HandleProgress {} };
+    /* ipam::release::HandleProgress: RefUnwindSafe */ const _: () = { trait Check: std::panic::RefUnwindSafe {} impl Check for ipam::release::HandleProgress {} };
+    /* ipam::release::HandleProgress: Send */ const _: () = { trait Check: std::marker::Send {} impl Check for ipam::release::HandleProgress {} };
+    /* ipam::release::HandleProgress: Sync */ const _: () = { trait Check: std::marker::Sync {} impl Check for ipam::release::HandleProgress {} };
+    /* ipam::release::HandleProgress: Unpin */ const _: () = { trait Check: std::marker::Unpin {} impl Check for ipam::release::HandleProgress {} };
+    /* ipam::release::HandleProgress: UnwindSafe */ const _: () = { trait Check: std::panic::UnwindSafe {} impl Check for ipam::release::HandleProgress {} };
+    /* ipam::release::HandleProgress::Changed */ const _: () = { assert!(ipam::release::HandleProgress::Changed as i128 == 1); };
+    /* ipam::release::HandleProgress::Changed */ const _: () = { fn check() -> ipam::release::HandleProgress { ipam::release::HandleProgress::Changed } };
+    /* ipam::release::HandleProgress::Corrected */ const _: () = { assert!(ipam::release::HandleProgress::Corrected as i128 == 0); };
+    /* ipam::release::HandleProgress::Corrected */ const _: () = { fn check() -> ipam::release::HandleProgress { ipam::release::HandleProgress::Corrected } };
+    /* ipam::release::HandleProgress::Waiting */ const _: () = { assert!(ipam::release::HandleProgress::Waiting as i128 == 2); };
+    /* ipam::release::HandleProgress::Waiting */ const _: () = { fn check() -> ipam::release::HandleProgress { ipam::release::HandleProgress::Waiting } };
     /* ipam::release::KnownHandles */ const _: () = { fn check(value: std::marker::PhantomData<ipam::release::KnownHandles>) -> std::marker::PhantomData<ipam::KnownHandles> { value } };
     /* ipam::release::KnownHandles */ const _: () = { use ipam::release::KnownHandles as _; };
     /* ipam::release::Outcome */ const _: () = { fn check(value: std::marker::PhantomData<ipam::release::Outcome>) -> std::marker::PhantomData<ipam::Outcome> { value } };
@@ -2893,6 +2930,16 @@ macro_rules! released { () => {
     /* ipam::release::ReleaseReport::blocks_kept */ const _: () = { fn check(value: &ipam::release::ReleaseReport) { if let ipam::release::ReleaseReport { blocks_kept: field, .. } = value { let _: *const std::vec::Vec<(ipam::BlockCidr, ipam::Error)> = field; } } };
     /* ipam::release::ReleaseReport::handles_behind */ const _: () = { fn check(value: &ipam::release::ReleaseReport) { if let ipam::release::ReleaseReport { handles_behind: field, .. } = value { let _: *const std::vec::Vec<(ipam::HandleId, std::string::String)> = field; } } };
     /* ipam::release::ReleaseReport::outcomes */ const _: () = { fn check(value: &ipam::release::ReleaseReport) { if let ipam::release::ReleaseReport { outcomes: field, .. } = value { let _: *const std::collections::BTreeMap<std::net::IpAddr, ipam::Outcome> = field; } } };
+    /* ipam::release::UnfinishedHandle */ const _: () = { use ipam::release::UnfinishedHandle as _; };
+    /* ipam::release::UnfinishedHandle: Clone */ const _: () = { trait Check: std::clone::Clone {} impl Check for ipam::release::UnfinishedHandle {} };
+    /* ipam::release::UnfinishedHandle: Debug */ const _: () = { trait Check: std::fmt::Debug {} impl Check for ipam::release::UnfinishedHandle {} };
+    /* ipam::release::UnfinishedHandle: RefUnwindSafe */ const _: () = { trait Check: std::panic::RefUnwindSafe {} impl Check for ipam::release::UnfinishedHandle {} };
+    /* ipam::release::UnfinishedHandle: Send */ const _: () = { trait Check: std::marker::Send {} impl Check for ipam::release::UnfinishedHandle {} };
+    /* ipam::release::UnfinishedHandle: Sync */ const _: () = { trait Check: std::marker::Sync {} impl Check for ipam::release::UnfinishedHandle {} };
+    /* ipam::release::UnfinishedHandle: Unpin */ const _: () = { trait Check: std::marker::Unpin {} impl Check for ipam::release::UnfinishedHandle {} };
+    /* ipam::release::UnfinishedHandle: UnwindSafe */ const _: () = { trait Check: std::panic::UnwindSafe {} impl Check for ipam::release::UnfinishedHandle {} };
+    /* ipam::release::UnfinishedHandle::id */ const _: () = { fn check<'this>(arguments: (&'this ipam::release::UnfinishedHandle,)) -> Returns<&'this ipam::HandleId> { call1(arguments, <ipam::release::UnfinishedHandle>::id) } };
+    /* ipam::release::UnfinishedHandle::note_emptied */ const _: () = { fn check<'this>(arguments: (&'this mut ipam::release::UnfinishedHandle, impl std::ops::Fn(ipam::BlockCidr) -> bool)) -> Returns<()> { call2(arguments, <ipam::release::UnfinishedHandle>::note_emptied) } };
     /* ipam::release::chain */ const _: () = { fn check(arguments: (&(dyn std::error::Error),)) -> Returns<std::string::String> { call1(arguments, ipam::release::chain) } };
     /* ipam::release::chain */ const _: () = { use ipam::release::chain as _; };
     /* ipam::repair */ const _: () = { use ipam::repair::{self as _}; };
