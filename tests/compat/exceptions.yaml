@@ -91,3 +91,111 @@
   probe: values ipamctl show --node node-1 --from plain.yaml NOW -o json
   facts: ["$.items[].claimableV4 = 19", "$.items[].claimableV6 = 20"]
   page: count the blocks that the pools can give
+
+- release: "0d8f45f"
+  reason: corrected-result
+  probe: values ipamctl explain 10.0.0.2 --from plain.yaml NOW -o json
+  facts: ["$.items[].obstacles[]: string"]
+  page: An address whose cooldown has ended counts as free
+
+- release: "0d8f45f"
+  reason: corrected-result
+  probe: fields ipamctl explain 10.48.7.16 --from cluster.yaml NOW -o json
+  facts: ["$.items[].obstacles[]: string"]
+  page: An address whose cooldown has ended counts as free
+
+- release: "6dc34e5"
+  reason: corrected-result
+  probe: values ipamctl explain 10.0.0.2 --from plain.yaml NOW -o json
+  facts: ["$.items[].obstacles[]: string"]
+  page: An address whose cooldown has ended counts as free
+
+- release: "6dc34e5"
+  reason: corrected-result
+  probe: fields ipamctl explain 10.48.7.16 --from cluster.yaml NOW -o json
+  facts: ["$.items[].obstacles[]: string"]
+  page: An address whose cooldown has ended counts as free
+
+- release: "8cd50bc"
+  reason: corrected-result
+  probe: values ipamctl explain 10.0.0.2 --from plain.yaml NOW -o json
+  facts: ["$.items[].obstacles[]: string"]
+  page: An address whose cooldown has ended counts as free
+
+- release: "8cd50bc"
+  reason: corrected-result
+  probe: fields ipamctl explain 10.48.7.16 --from cluster.yaml NOW -o json
+  facts: ["$.items[].obstacles[]: string"]
+  page: An address whose cooldown has ended counts as free
+
+- release: "7c01091"
+  reason: corrected-result
+  probe: values ipamctl explain 10.0.0.2 --from plain.yaml NOW -o json
+  facts: ["$.items[].obstacles[]: string"]
+  page: An address whose cooldown has ended counts as free
+
+- release: "7c01091"
+  reason: corrected-result
+  probe: fields ipamctl explain 10.48.7.16 --from cluster.yaml NOW -o json
+  facts: ["$.items[].obstacles[]: string"]
+  page: An address whose cooldown has ended counts as free
+
+- release: "72cbb22"
+  reason: corrected-result
+  probe: values ipamctl explain 10.0.0.2 --from plain.yaml NOW -o json
+  facts: ["$.items[].obstacles[]: string"]
+  page: An address whose cooldown has ended counts as free
+
+- release: "72cbb22"
+  reason: corrected-result
+  probe: fields ipamctl explain 10.48.7.16 --from cluster.yaml NOW -o json
+  facts: ["$.items[].obstacles[]: string"]
+  page: An address whose cooldown has ended counts as free
+
+- release: "08f7333"
+  reason: corrected-result
+  probe: values ipamctl explain 10.0.0.2 --from plain.yaml NOW -o json
+  facts: ["$.items[].obstacles[]: string"]
+  page: An address whose cooldown has ended counts as free
+
+- release: "08f7333"
+  reason: corrected-result
+  probe: fields ipamctl explain 10.48.7.16 --from cluster.yaml NOW -o json
+  facts: ["$.items[].obstacles[]: string"]
+  page: An address whose cooldown has ended counts as free
+
+- release: "aa6a425"
+  reason: corrected-result
+  probe: values ipamctl explain 10.0.0.2 --from plain.yaml NOW -o json
+  facts: ["$.items[].obstacles[]: string"]
+  page: An address whose cooldown has ended counts as free
+
+- release: "aa6a425"
+  reason: corrected-result
+  probe: fields ipamctl explain 10.48.7.16 --from cluster.yaml NOW -o json
+  facts: ["$.items[].obstacles[]: string"]
+  page: An address whose cooldown has ended counts as free
+
+- release: "fa659d7"
+  reason: corrected-result
+  probe: values ipamctl explain 10.0.0.2 --from plain.yaml NOW -o json
+  facts: ["$.items[].obstacles[]: string"]
+  page: An address whose cooldown has ended counts as free
+
+- release: "fa659d7"
+  reason: corrected-result
+  probe: fields ipamctl explain 10.48.7.16 --from cluster.yaml NOW -o json
+  facts: ["$.items[].obstacles[]: string"]
+  page: An address whose cooldown has ended counts as free
+
+- release: "4db80ea"
+  reason: corrected-result
+  probe: values ipamctl explain 10.0.0.2 --from plain.yaml NOW -o json
+  facts: ["$.items[].obstacles[]: string"]
+  page: An address whose cooldown has ended counts as free
+
+- release: "4db80ea"
+  reason: corrected-result
+  probe: fields ipamctl explain 10.48.7.16 --from cluster.yaml NOW -o json
+  facts: ["$.items[].obstacles[]: string"]
+  page: An address whose cooldown has ended counts as free

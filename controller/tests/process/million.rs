@@ -17,5 +17,5 @@ fn operator_reclaims_audits_and_relists_on_the_generated_cluster() {
     ]);
     let checks = run(&options);
     checks.print();
-    assert_eq!(checks.count(), (11, 0));
+    assert_eq!(checks.count(), (12, 0));
 }

@@ -92,8 +92,14 @@ async fn adoption_and_repairs_keep_the_metadata_and_unknown_fields() {
     let snapshot = AuditSnapshot::read(&store, Vec::new(), Default::default()).await;
     let mut repaired = Vec::new();
     for finding in audit(&snapshot.expect("read"), None, SystemClock.now()) {
-        if ipam.repair(&finding).await.expect("answered") == Repaired::Done {
-            repaired.push(finding.kind);
+        match ipam.repair(&finding).await {
+            Ok(Repaired::Done) => repaired.push(finding.kind),
+            Ok(_) => {}
+            Err(e) => {
+                // A deletion is written, but cannot end.
+                assert!(format!("{e:?}").contains("a finalizer delays"), "{e:?}");
+                repaired.push(finding.kind);
+            }
         }
     }
     for kind in [
