@@ -341,7 +341,7 @@ impl Verdict {
     /// Returns what would change the verdict.
     pub fn changes(self) -> &'static str {
         match self {
-            Verdict::Cooling => "its cooldown ends",
+            Verdict::Cooling => "its block is written after the cooldown",
             Verdict::InUse(why) => match why {
                 InUse::HostReserved => "the Windows host releases the block",
                 InUse::ReportedByPod | InUse::ReportedByOther => {

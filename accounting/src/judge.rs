@@ -256,7 +256,7 @@ impl Verdict {
     /// Returns the reason as text for people.
     pub fn reason(self) -> &'static str {
         match self {
-            Verdict::Cooling => "it was released but is not available again yet",
+            Verdict::Cooling => "it was released but is not yet freed in its block",
             Verdict::InUse(why) => match why {
                 InUse::HostReserved => "it is reserved by a Windows host",
                 InUse::ReportedByPod => "its pod reports the address",
