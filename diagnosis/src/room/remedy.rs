@@ -325,7 +325,7 @@ impl<'a> Planner<'a> {
     fn commit(&mut self, stages: Vec<Stage<'a>>) {
         let count = stages.len();
         for (number, stage) in (1..).zip(stages) {
-            if stage.recreates_pool() {
+            if stage.recreates_pool() || self.may_serve_only_tunnels(&stage.measure) {
                 self.started = None;
             }
             let achievement = self.achievement(&stage.draft, number == count);
@@ -352,6 +352,17 @@ impl<'a> Planner<'a> {
             self.plan.steps.extend(steps);
             self.draft = stage.draft;
         }
+    }
+
+    /// Returns whether a measure enables a nearly full pool, in which lost tunnels come first.
+    fn may_serve_only_tunnels(&self, measure: &Measure) -> bool {
+        let Measure::Enable(pool) = measure else {
+            return false;
+        };
+        let mut key = self.own.key.clone();
+        key.pools = vec![pool.clone()];
+        key.usage(self.facts).is_nearly_full()
+            && !cut_off::LostTunnels::find(self.facts, key.family).is_empty()
     }
 
     /// Returns what the latest measure of a draft achieves.

@@ -9,7 +9,7 @@ use crate::{Command, Forecast, Step};
 /// What a measure has achieved in the simulation.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Achievement {
-    /// A deleted pool exists again. Its size is unknown, so the simulation cannot tell more.
+    /// A pool is usable again, and the simulation cannot tell how much room it has for pods.
     RestoresPool,
     /// So many of the waiting pods start.
     StartsPods {
