@@ -9,6 +9,7 @@ use ipam::capacity::Survey;
 use ipam::pools::{Family, Use, enabled, pool_for};
 use ipam_accounting::facts::{NodeId, OwnerClass, PodId};
 use ipam_accounting::launchers::LAUNCHER;
+use ipam_inspect::named_pools::cidrs_of_pools;
 use ipam_objects::capabilities::checks_use_of_fixed_addresses;
 use ipam_objects::requests::{PodGroup, PodRequest};
 use ipam_objects::workloads::Workload;
@@ -18,7 +19,7 @@ use crate::message::{is_ipam_error, other_network};
 use crate::naming::Naming;
 use crate::need::{Need, Tight, TunnelNeeds, usual_families};
 use crate::pending::waiting_pods;
-use crate::placement::Host;
+use crate::placement::{Host, Placement};
 use crate::trial::Trial;
 use crate::{Affected, Command, Facts, Requests, Step, runbooks};
 
@@ -252,9 +253,40 @@ impl<'a> Successors<'a> {
 
     /// Returns the first obstacle for a pod of a rollout whose caller has not found room for it.
     pub(crate) fn harm_or_lack(&self, pod: PodId) -> Option<Obstacle> {
-        let is_running = !self.facts.pod(pod)?.ips.is_empty() && !self.is_on_unready_node(pod);
-        let lack = || (is_running && self.lack(pod, 1).is_some()).then_some(Obstacle::NoRoom);
-        self.harm(pod).or_else(lack)
+        let lacks = || self.is_running(pod) && self.lack(pod, 1).is_some();
+        self.harm(pod)
+            .or_else(|| lacks().then_some(Obstacle::NoRoom))
+    }
+
+    fn is_running(&self, pod: PodId) -> bool {
+        let has_address = self.facts.pod(pod).is_some_and(|pod| !pod.ips.is_empty());
+        has_address && !self.is_on_unready_node(pod)
+    }
+
+    /// Returns whether the successors of all these pods together get their addresses. One takes a
+    /// further address unless the old one returns to a pool that it can use.
+    pub(crate) fn have_room(&self, pods: BTreeSet<PodId>) -> bool {
+        let facts = &self.facts;
+        let mut counts = BTreeMap::<_, usize>::new();
+        for pod in pods.into_iter().filter(|pod| self.is_running(*pod)) {
+            for Tight { node, need, room } in self.needs(pod).into_iter().flatten() {
+                let pools = cidrs_of_pools(facts.pools, &room.pools).unwrap_or_default();
+                let returns = |ip: &IpAddr| {
+                    pools.iter().any(|pool| pool.contains(ip)) && !facts.is_reserved((*ip).into())
+                };
+                if !facts
+                    .pod(pod)
+                    .is_some_and(|pod| pod.ips.iter().any(returns))
+                {
+                    *counts.entry((node, need)).or_default() += 1;
+                }
+            }
+        }
+        let mut placement = Placement::new(self.trial.copy(), Default::default(), self.trial.now());
+        counts.into_iter().all(|((node, need), count)| {
+            Host::from_node(facts.cache, node)
+                .is_none_or(|host| placement.pods(&host, &[need], count).count == count)
+        })
     }
 
     pub(super) fn obstacle(&self, pod: PodId) -> Option<Obstacle> {

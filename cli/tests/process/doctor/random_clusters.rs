@@ -326,6 +326,22 @@ fn following_doctor_harms_no_rare_cluster() {
 }
 
 #[test]
+#[ignore = "needs optimisation"]
+fn following_drain_harms_no_rare_cluster() {
+    let seeds = [
+        // A replica's old address is in a deleted pool, or in one that selects no node.
+        681, 1851, 3426,
+        // The same for a pod's address of the other family, or that address is reserved.
+        1968, 2082,
+        // Lost tunnels take the last addresses of the pool that `doctor` then enables.
+        2523,
+    ];
+    let run = |seed| Run::of_drain(seed, broken_cluster(seed)).expect("a pool");
+    let failures = failures(&seeds.map(run));
+    assert!(failures.is_empty(), "\n{}", failures.join("\n"));
+}
+
+#[test]
 fn following_doctor_restores_a_cluster_that_looks_like_host_local() {
     let mut statements = 0;
     for seed in 0..20 {

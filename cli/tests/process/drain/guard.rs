@@ -107,6 +107,33 @@ fn a_template_is_not_changed_while_its_pods_could_return_to_a_used_address() {
 }
 
 #[test]
+fn no_rollout_begins_whose_replicas_of_another_old_pool_would_not_fit() {
+    let cluster = |other: Value| {
+        let replicas = ["db-1", "db-2", "db-3", "db-4"];
+        let pools = one_node()
+            .pool("old", "10.0.0.0/24")
+            .pool("new", "10.1.0.0/30")
+            .spec(json!({"blockSize": 30}))
+            .pool("other", "10.2.0.0/30")
+            .spec(json!({"blockSize": 30}))
+            .spec(other)
+            .block("10.0.0.0/29", "a", &[of_pod("db-0", "a")])
+            .block("10.2.0.0/30", "a", &replicas.map(|name| of_pod(name, "a")))
+            .pod("db-0", "a", "10.0.0.0")
+            .with(of_db());
+        replicas.iter().zip(0..).fold(pools, |pools, (name, i)| {
+            pools.pod(name, "a", &format!("10.2.0.{i}")).with(of_db())
+        })
+    };
+    printed_plan(&plan(&cluster(json!({})))).suggests(&[DISABLE, RESTART]);
+    for closed in [json!({"disabled": true}), json!({"nodeSelector": "!all()"})] {
+        printed_plan(&plan(&cluster(closed)))
+            .mentions(&["would get no address", "#adding-a-pool"])
+            .never_suggests(&[DISABLE, RESTART]);
+    }
+}
+
+#[test]
 fn no_pod_moves_to_a_vxlan_pool_without_tunnels() {
     let cluster = |uses: &[&str], owner: Value| {
         one_node()

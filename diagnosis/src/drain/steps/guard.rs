@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use ipam::pools::Use;
 use ipam_inspect::adoption::case_in_any_pool;
 
-use super::super::residents::Remedy;
+use super::super::residents::{Remedy, Resident};
 use super::super::room::Elsewhere;
 use super::{Plan, Stage, step};
 use crate::restarts::{Obstacle, Successors};
-use crate::{Affected, Command, Step, adopt_or_doctor};
+use crate::{Affected, Command, Step, adopt_or_doctor, runbooks};
 
 impl Plan<'_> {
     /// Returns a step if a pod, a tunnel or a load balancer could get an address that is in use.
@@ -58,12 +58,15 @@ impl Plan<'_> {
         let drained = self.closed.after(self.pool.disabling());
         let successors = Successors::new(facts, facts.requests?, drained);
         let held = self.held_workloads();
+        let keeps_request = |r: &Resident| r.remedy.replaces_pods() && !r.names_pool;
         let mut found = BTreeMap::new();
+        let mut replaced = BTreeSet::new();
         for resident in &self.residents.all {
             let member = |name: &String| facts.cache.pod_id(&resident.namespace, name);
             // The drain has found room for its own pods.
             for pod in resident.members.iter().filter_map(member) {
                 found.insert(pod, successors.harm(pod));
+                replaced.extend(keeps_request(resident).then_some(pod));
             }
             if matches!(
                 resident.remedy,
@@ -74,6 +77,7 @@ impl Plan<'_> {
                     found
                         .entry(pod)
                         .or_insert_with(|| successors.harm_or_lack(pod));
+                    replaced.extend(keeps_request(resident).then_some(pod));
                 }
             }
         }
@@ -81,6 +85,12 @@ impl Plan<'_> {
             .into_iter()
             .filter_map(|(pod, obstacle)| Some((pod, obstacle?)))
             .collect();
+        if obstacles.is_empty() && !successors.have_room(replaced) {
+            let why = "Do not restart anything yet. The replaced pods also have addresses outside \
+                this pool that new pods cannot use, so some replacements would get no address.";
+            let add = Step::see("first add a pool for them", runbooks::ADD_POOL);
+            return Some(Stage::from_steps(why, &[add], ""));
+        }
         // `doctor` reports a missing pool for tunnels only once pods are unreachable.
         let is_diagnosed =
             obstacles.iter().map(|(_, obstacle)| *obstacle).min()? != Obstacle::NoTunnelPool;

@@ -412,6 +412,22 @@ impl World {
         }
     }
 
+    /// Returns how many addresses the pods and the tunnels of all nodes could get together.
+    pub fn joint_room(&self) -> usize {
+        let copy = self.clone();
+        let for_tunnels = self.tunnel_pools();
+        let mut requests = Vec::new();
+        for node in &self.record.nodes {
+            let of_pods = || AutoAssign::new(&node.name, Use::Workload);
+            requests.extend([of_pods().v4(ALL), of_pods().v6(ALL)]);
+            if !for_tunnels.is_empty() {
+                let of_tunnel = AutoAssign::new(&node.name, Use::Tunnel).v4(ALL);
+                requests.push(of_tunnel.pools(Family::V4, &for_tunnels));
+            }
+        }
+        requests.iter().map(|all| copy.assign(all).len()).sum()
+    }
+
     /// Returns whether Calico's plugin would claim a block around an address, over an existing one.
     /// It looks up a block by its exact range, whereas the library avoids all that overlap.
     fn is_claimed_again(&self, ip: IpAddr) -> bool {

@@ -150,7 +150,11 @@ impl Person {
                 self.take(step)?;
             }
         }
-        self.judge_remedy(earlier_steps, &before, &with_disabled(&self.world, pool));
+        let after = with_disabled(&self.world, pool);
+        // Everything moves at once, so a step may help although no single node gains room for pods.
+        if after.joint_room() <= before.joint_room() {
+            self.judge_remedy(earlier_steps, &before, &after);
+        }
         Ok(())
     }
 
