@@ -17,7 +17,7 @@ use ipam_objects::workloads::Workload;
 use crate::cut_off::nodes_without_tunnel;
 use crate::message::{is_ipam_error, other_network};
 use crate::naming::Naming;
-use crate::need::{Need, Tight, TunnelNeeds, usual_families};
+use crate::need::{Need, Tight, TunnelNeeds, index_of, usual_families};
 use crate::pending::waiting_pods;
 use crate::placement::{Host, Placement};
 use crate::trial::Trial;
@@ -264,12 +264,18 @@ impl<'a> Successors<'a> {
     }
 
     /// Returns whether the successors of all these pods together get their addresses. One takes a
-    /// further address unless the old one returns to a pool that it can use.
+    /// further address unless the old one returns to a pool that it can use. An address for which
+    /// an annotation names pools is left out, because a drain may change that annotation first.
     pub(crate) fn have_room(&self, pods: BTreeSet<PodId>) -> bool {
         let facts = &self.facts;
         let mut counts = BTreeMap::<_, usize>::new();
         for pod in pods.into_iter().filter(|pod| self.is_running(*pod)) {
-            for Tight { node, need, room } in self.needs(pod).into_iter().flatten() {
+            let Some(PodRequest::Any { pools: named, .. }) = self.request(pod) else {
+                continue;
+            };
+            let is_plain = |tight: &Tight| named[index_of(tight.need.family)].is_empty();
+            let needs = self.needs(pod).into_iter().flatten();
+            for Tight { node, need, room } in needs.filter(is_plain) {
                 let pools = cidrs_of_pools(facts.pools, &room.pools).unwrap_or_default();
                 let returns = |ip: &IpAddr| {
                     pools.iter().any(|pool| pool.contains(ip)) && !facts.is_reserved((*ip).into())

@@ -134,6 +134,19 @@ fn no_rollout_begins_whose_replicas_of_another_old_pool_would_not_fit() {
 }
 
 #[test]
+fn a_namespace_that_still_names_the_disabled_pool_is_no_lack_of_room() {
+    let cluster = one_node()
+        .pool("old", "10.0.0.0/24")
+        .spec(json!({"disabled": true}))
+        .pool("new", "10.1.0.0/24")
+        .block("10.0.0.0/29", "a", &[of_pod("db-0", "a")])
+        .pod("db-0", "a", "10.0.0.0")
+        .with(of_db())
+        .change("Namespace", annotated("ipv4pools", r#"["old"]"#));
+    printed_plan(&plan(&cluster)).suggests(&[RESTART]);
+}
+
+#[test]
 fn no_pod_moves_to_a_vxlan_pool_without_tunnels() {
     let cluster = |uses: &[&str], owner: Value| {
         one_node()

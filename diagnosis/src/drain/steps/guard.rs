@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ipam::pools::Use;
 use ipam_inspect::adoption::case_in_any_pool;
 
-use super::super::residents::{Remedy, Resident};
+use super::super::residents::Remedy;
 use super::super::room::Elsewhere;
 use super::{Plan, Stage, step};
 use crate::restarts::{Obstacle, Successors};
@@ -58,7 +58,6 @@ impl Plan<'_> {
         let drained = self.closed.after(self.pool.disabling());
         let successors = Successors::new(facts, facts.requests?, drained);
         let held = self.held_workloads();
-        let keeps_request = |r: &Resident| r.remedy.replaces_pods() && !r.names_pool;
         let mut found = BTreeMap::new();
         let mut replaced = BTreeSet::new();
         for resident in &self.residents.all {
@@ -66,7 +65,7 @@ impl Plan<'_> {
             // The drain has found room for its own pods.
             for pod in resident.members.iter().filter_map(member) {
                 found.insert(pod, successors.harm(pod));
-                replaced.extend(keeps_request(resident).then_some(pod));
+                replaced.extend(resident.remedy.replaces_pods().then_some(pod));
             }
             if matches!(
                 resident.remedy,
@@ -77,7 +76,7 @@ impl Plan<'_> {
                     found
                         .entry(pod)
                         .or_insert_with(|| successors.harm_or_lack(pod));
-                    replaced.extend(keeps_request(resident).then_some(pod));
+                    replaced.insert(pod);
                 }
             }
         }
@@ -88,7 +87,10 @@ impl Plan<'_> {
         if obstacles.is_empty() && !successors.have_room(replaced) {
             let why = "Do not restart anything yet. The replaced pods also have addresses outside \
                 this pool that new pods cannot use, so some replacements would get no address.";
-            let add = Step::see("first add a pool for them", runbooks::ADD_POOL);
+            let add = Step::see(
+                "first add a pool in the IP family of those addresses",
+                runbooks::ADD_POOL,
+            );
             return Some(Stage::from_steps(why, &[add], ""));
         }
         // `doctor` reports a missing pool for tunnels only once pods are unreachable.
