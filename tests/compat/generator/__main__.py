@@ -2,10 +2,12 @@
 
 The lines compile with those crates, and with later ones unless these break their users.
 What cannot be expressed is listed in comments at the top.
+Hidden items are left out, unless they are in a `compat` module or were recorded earlier.
 """
 
 import argparse
 import json
+import re
 import sys
 from pathlib import Path
 
@@ -97,9 +99,14 @@ def main() -> None:
     parser.add_argument(
         "--promised", nargs="+", required=True, help="the crates, as Rust names them"
     )
+    parser.add_argument(
+        "--recorded", type=Path, nargs="+", required=True, help="the programs of earlier versions"
+    )
     options = parser.parse_args()
 
-    workspace = Workspace(options.rustdoc, options.promised)
+    earlier = "\n".join(file.read_text() for file in options.recorded)
+    recorded = set(re.findall(r"^ */\* (.+?) \*/", earlier, re.MULTILINE))
+    workspace = Workspace(options.rustdoc, options.promised, recorded)
     program = Program()
     for definition in workspace.paths:
         check_item(program, workspace, definition)

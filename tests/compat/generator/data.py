@@ -80,7 +80,10 @@ def _check_fields(
             literal += f" {{ {', '.join(f'{_field(f)}: any()' for f in own.fields)} }}"
         program.require(function(generics, "", literal, writer.self_type))
     for field in own.fields:
-        with program.about(f"{path}::{field.name}"):
+        subject = f"{path}::{field.name}"
+        if not writer.workspace.promises(path, subject, field):
+            continue
+        with program.about(subject):
             pattern = f"{path} {{ {_field(field)}: field, .. }}"
             declared = writer.pointee(field.inner)
             body = f"if let {pattern} = value {{ let _: *const {declared} = field; }}"
@@ -91,6 +94,8 @@ def _check_variants(
     program: Program, writer: Writer, item: Item, path: str, generics: Generics
 ) -> None:
     variants = item.crate.items(item.inner["variants"])
+    if item.is_non_exhaustive:
+        variants = [v for v in variants if writer.workspace.promises(path, f"{path}::{v.name}", v)]
     arms = [f"{path}::{variant.name} {{ .. }} => {{}}" for variant in variants]
     if item.is_non_exhaustive:
         arms.append("_ => {}")

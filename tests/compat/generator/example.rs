@@ -16,11 +16,28 @@ pub mod shapes {
         First(u8),
     }
 
+    #[non_exhaustive]
+    pub struct Options {
+        #[doc(hidden)]
+        pub internal_field: bool,
+    }
+
+    #[doc(hidden)]
+    pub use crate::private::InternalType;
+
+    #[doc(hidden)]
+    pub mod hidden {
+        pub fn recorded_function() {}
+        pub fn internal_function() {}
+    }
+
     pub const SIDES: [u8; 2] = [3, 4];
     pub type Length = u32;
 }
 
 mod private {
+    pub struct InternalType;
+
     pub struct Client<'a> {
         _name: &'a str,
     }
@@ -39,6 +56,9 @@ mod private {
             message
         }
 
+        #[doc(hidden)]
+        pub fn internal_method(&self) {}
+
         pub fn unpromised(&self) -> crate::Unpromised {
             crate::Unpromised
         }
@@ -53,8 +73,10 @@ pub trait Store: Send {
     type Key: Clone;
 
     fn get(&self, key: &Self::Key) -> impl Future<Output = u8> + Send;
+
+    #[doc(hidden)]
+    fn internal_default(&self) {}
 }
 
-#[doc(hidden)]
-#[deprecated]
-pub fn old_name() {}
+mod compat;
+pub use compat::old_name;

@@ -81,11 +81,26 @@ class Item:
     def is_non_exhaustive(self) -> bool:
         return "non_exhaustive" in self.json["attrs"]
 
+    @property
+    def is_hidden(self) -> bool:
+        return {"other": "#[doc(hidden)]"} in self.json["attrs"]
+
+    @property
+    def is_in_compat(self) -> bool:
+        span = self.json["span"]
+        return bool(span) and "compat" in Path(span["filename"]).with_suffix("").parts
+
+
+# For each name and its definition, the declaration or the imports that export it.
+Exports = dict[tuple[str, Definition], list[Item]]
+
 
 class Workspace:
     """The documented crates, and what the promised ones export."""
 
-    def __init__(self, files: list[Path], promised: list[str]) -> None:
+    def __init__(self, files: list[Path], promised: list[str], recorded: set[str]) -> None:
+        self._recorded = recorded
+        self._internal: set[str] = set()
         crates = [Crate(file) for file in files]
         self.crates = {crate.root.name: crate for crate in crates}
         self.items: dict[Definition, Item] = {}
@@ -99,6 +114,17 @@ class Workspace:
             self._add_paths(name, [self.crates[name].root])
         for definition, paths in self.paths.items():
             paths.sort(key=lambda path: _preference(definition, path))
+            # One documented path is enough to promise the members of an item.
+            if not self._internal.issuperset(paths):
+                self._internal.difference_update(paths)
+
+    def promises(self, owner: str, subject: str, *items: Item) -> bool:
+        """Returns whether to record a part of a module, type or trait, which the items declare."""
+        return subject in self._recorded or not self._is_internal(owner, *items)
+
+    def _is_internal(self, owner: str, *items: Item) -> bool:
+        is_hidden = owner in self._internal or any(item.is_hidden for item in items)
+        return is_hidden and not any(item.is_in_compat for item in items)
 
     def impls(self) -> Iterator[Item]:
         """Returns the impls of all crates, without rustdoc's copies of blanket impls."""
@@ -111,20 +137,26 @@ class Workspace:
 
     def _add_paths(self, prefix: str, modules: list[Item]) -> None:
         """Adds what the last of the nested modules exports."""
-        for name, definition in self._exports(modules[-1], []):
+        for (name, definition), declarations in self._exports(modules[-1], []).items():
             path = f"{prefix}::{name}"
-            self.paths[definition].append(path)
             item = self.items.get(definition)
+            if item:
+                declarations.append(item)
+            if not self.promises(prefix, path, *declarations):
+                continue
+            if self._is_internal(prefix, *declarations):
+                self._internal.add(path)
+            self.paths[definition].append(path)
             if item and item.kind == "module" and item not in modules:
                 self._add_paths(path, [*modules, item])
 
-    def _exports(self, module: Item, importers: list[Item]) -> list[tuple[str, Definition]]:
+    def _exports(self, module: Item, importers: list[Item]) -> Exports:
         """Returns the names in a module, or in an enum whose variants are imported by a glob."""
         if module in importers:
-            return []
+            return {}
         crate = module.crate
-        named: list[tuple[str, Definition]] = []
-        from_globs: list[tuple[str, Definition]] = []
+        named: Exports = {}
+        from_globs: Exports = {}
         for item in crate.items(module.inner["variants" if module.kind == "enum" else "items"]):
             if item.kind == "module" and item.inner["is_stripped"]:
                 continue
@@ -132,12 +164,15 @@ class Workspace:
             name = item.inner["name"] if is_use else item.name
             number = item.inner["id"] if is_use else item.json["id"]
             if not (is_use and item.inner["is_glob"]):
-                named.append((name, _exported(crate, number, name)))
+                named[name, _exported(crate, number, name)] = [item]
             else:
-                from_globs += self._exports(self._glob_source(item), [*importers, module])
+                imported = self._exports(self._glob_source(item), [*importers, module])
+                from_globs |= {key: [item, *items] for key, items in imported.items()}
         taken = {(name, _namespace(definition)) for name, definition in named}
-        visible = [(n, d) for n, d in from_globs if (n, _namespace(d)) not in taken]
-        return [(n, d) for n, d in dict.fromkeys(named + visible) if n != "_"]
+        for (name, definition), items in from_globs.items():
+            if (name, _namespace(definition)) not in taken:
+                named[name, definition] = items
+        return {(n, d): items for (n, d), items in named.items() if n != "_"}
 
     def _glob_source(self, use: Item) -> Item:
         number = use.inner["id"]

@@ -10,6 +10,8 @@ from pathlib import Path
 HERE = Path(__file__).resolve().parent
 INNER = (HERE / "example.rs").read_text()
 FACADE = "pub use inner::{Client, Store, old_name, shapes, shapes::*}; pub use std::net::IpAddr;"
+COMPAT = "#[doc(hidden)] #[deprecated] pub fn old_name() {}"
+RECORDED = "/* facade::hidden */\n/* facade::hidden::recorded_function */"
 
 
 @dataclass(frozen=True)
@@ -47,7 +49,13 @@ CHANGES = [
     Change("old_name, ", "", "facade::old_name"),
     Change("shapes, ", "", "facade::shapes"),
     Change("net::IpAddr", "net::Ipv4Addr as IpAddr", "facade::IpAddr"),
+    Change("recorded_function", "renamed", "facade::hidden::recorded_function"),
     # These break nobody.
+    Change("internal_function", "renamed", None),
+    Change("internal_method", "renamed", None),
+    Change("internal_default", "renamed", None),
+    Change("internal_field", "renamed", None),
+    Change("InternalType", "Renamed", None),
     Change("First(u8),", "First(u8), Second,", None),
     Change("_name: &'a str,", "_name: &'a str, _port: u16,", None),
     Change("type Key: Clone;", "type Key: Clone; fn put(&self) {}", None),
@@ -66,6 +74,7 @@ def rustc(name: str, *dependencies: str) -> list[str]:
 
 def build(folder: Path, inner: str, facade: str) -> None:
     (folder / "inner.rs").write_text(inner)
+    (folder / "compat.rs").write_text(COMPAT)
     (folder / "facade.rs").write_text(facade)
     run(folder, "rustc", "--emit=metadata", *rustc("inner"))
     run(folder, "rustc", "--emit=metadata", *rustc("facade", "inner"))
@@ -78,7 +87,9 @@ def generate(folder: Path) -> str:
     run(folder, *rustdoc, *rustc("facade", "inner"))
     artifact = {"target": {"name": "facade"}, "filenames": [str(folder / "libfacade.rmeta")]}
     (folder / "messages").write_text(json.dumps(artifact))
+    (folder / "recorded.rs").write_text(RECORDED)
     options = [
+        "--recorded=recorded.rs",
         "--libraries=messages",
         "--promised=facade",
         "--rustdoc",

@@ -29,7 +29,13 @@ def check_trait(program: Program, writer: Writer, item: Item, paths: list[str]) 
     for other in paths[1:]:
         with program.about(other):
             program.require(implements(generics, "This", other + own.arguments))
-    for member in item.crate.items(item.inner["items"]):
+    members = [
+        member
+        for member in item.crate.items(item.inner["items"])
+        if _is_required(member)
+        or writer.workspace.promises(paths[0], f"{paths[0]}::{member.name}", member)
+    ]
+    for member in members:
         path = f"<This as {trait}>::{member.name}"
         with program.about(f"{paths[0]}::{member.name}"):
             if member.kind == "assoc_type":
@@ -37,7 +43,6 @@ def check_trait(program: Program, writer: Writer, item: Item, paths: list[str]) 
             else:
                 _check_member(program, writer, member, path, generics)
     if item.inner["is_dyn_compatible"]:
-        members = item.crate.items(item.inner["items"])
         names = [member.name for member in members if member.kind == "assoc_type"]
         bindings = Generics(own.lifetimes, own.others + tuple(f"{n} = {n}" for n in names))
         inputs = f"_: &dyn {paths[0]}{bindings.arguments}"
@@ -48,8 +53,8 @@ def check_trait(program: Program, writer: Writer, item: Item, paths: list[str]) 
     if any(tagged(i.inner["for"])[0] == "generic" and not i.inner["blanket_impl"] for i in impls):
         program.omit("an impl by a user, because the trait has a blanket impl")
         return
-    program.require(_user_impl(writer, item, trait, overrides=False))
-    program.require(_user_impl(writer, item, trait, overrides=True))
+    program.require(_user_impl(writer, item, trait, members, overrides=False))
+    program.require(_user_impl(writer, item, trait, members, overrides=True))
 
 
 def check_impl(program: Program, workspace: Workspace, item: Item) -> None:
@@ -68,7 +73,10 @@ def check_impl(program: Program, workspace: Workspace, item: Item) -> None:
         return
     writer = replace(writer, self_type=implementor)
     owner = implementor.split("<")[0]
-    with program.about(f"{owner}: {trait['path']}" if trait else owner):
+    subject = f"{owner}: {trait['path']}" if trait else owner
+    if trait and not workspace.promises(owner, subject, item):
+        return
+    with program.about(subject):
         generics = writer.generics(impl["generics"])
         if impl["is_synthetic"]:
             generics += writer.demands(impl["for"])
@@ -87,7 +95,10 @@ def check_impl(program: Program, workspace: Workspace, item: Item) -> None:
             program.require(implements(generics, implementor, bound))
             return
         for member in members:
-            with program.about(f"{owner}::{member.name}"):
+            subject = f"{owner}::{member.name}"
+            if not workspace.promises(owner, subject, item, member):
+                continue
+            with program.about(subject):
                 _check_member(program, writer, member, f"<{implementor}>::{member.name}", generics)
 
 
@@ -123,9 +134,16 @@ def _check_bounds(
             program.require(f"{needs} {function(generics, '', call)}")
 
 
-def _user_impl(writer: Writer, item: Item, trait: str, *, overrides: bool) -> str:
+def _is_required(member: Item) -> bool:
+    """Returns whether every impl of a trait must define this member."""
+    default = {"assoc_type": "type", "assoc_const": "value", "function": "has_body"}
+    return not member.inner[default[member.kind]]
+
+
+def _user_impl(
+    writer: Writer, item: Item, trait: str, members: list[Item], *, overrides: bool
+) -> str:
     """Returns an impl for a type of which nothing is known but what the trait demands."""
-    members = item.crate.items(item.inner["items"])
     types = [member for member in members if member.kind == "assoc_type"]
     unknown = Generics(others=("Unknown", *(f"Its{member.name}" for member in types)))
     user = f"User{unknown.arguments}"
@@ -136,13 +154,13 @@ def _user_impl(writer: Writer, item: Item, trait: str, *, overrides: bool) -> st
     for member in members:
         if member.kind == "assoc_type":
             generics += bounded(f"Its{member.name}", writer.bounds(member.inner["bounds"]))
-            if overrides or not member.inner["type"]:
+            if overrides or _is_required(member):
                 definitions.append(f"type {member.name} = Its{member.name};")
         elif member.kind == "assoc_const":
-            if overrides or not member.inner["value"]:
+            if overrides or _is_required(member):
                 declared = writer.type(member.inner["type"])
                 definitions.append(f"const {member.name}: {declared} = unreachable!();")
-        elif overrides or not member.inner["has_body"]:
+        elif overrides or _is_required(member):
             definitions.append(_method(writer, member))
     declaration = f"struct {user}({', '.join(unknown.names)});"
     header = f"impl{generics.parameters} {trait} for {user}{generics.where}"
