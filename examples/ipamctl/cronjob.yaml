@@ -52,7 +52,7 @@ spec:
               type: RuntimeDefault
           containers:
             - name: doctor
-              image: ipam-operator:0.1.8
+              image: ipam-operator:0.1.9
               command: [/usr/local/bin/ipamctl]
               args: [doctor, --output, wide]
               resources:
