@@ -79,6 +79,9 @@ pub fn downgrade(crd: &mut Value, release: &str) {
         strip(spec, "x-kubernetes-validations");
         strip(spec, "x-kubernetes-list-type");
     }
+    if kind == "IPPool" && lacks("v3.32") {
+        remove(&mut spec["properties"]["assignmentMode"], "default");
+    }
     for (kinds, field, since) in FIELDS {
         if kinds.split(' ').any(|other| other == kind) && lacks(since) {
             let (object, name) = match field.split_once('.') {

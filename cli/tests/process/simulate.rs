@@ -1,5 +1,7 @@
 //! `simulate`, on small clusters and without one. The expected figures are counted by hand.
 
+mod copies;
+
 use ipam_tests::lab::cluster::{Cluster, annotated};
 use serde_json::{Value, json};
 

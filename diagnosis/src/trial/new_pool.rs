@@ -7,7 +7,7 @@ use ipam::model::{Allocatable, Pool, PoolKind};
 use ipam::pools::{Family, Use};
 use ipam::store::Row;
 use ipam_accounting::set::overlap;
-use ipam_objects::wire::{state_both_modes, stored_spec};
+use ipam_objects::wire::{state_modes, stored_spec};
 use ipnet::IpNet;
 use serde_json::{Map, Value, json};
 
@@ -318,8 +318,8 @@ impl NewPool {
         )
     }
 
-    /// Returns its fields other than the CIDR, without those that have their default; `None` if
-    /// there is no pool to copy them from.
+    /// Returns its fields other than the CIDR; `None` if there is no pool to copy them from. A copy
+    /// keeps the defaults that its model states, because some components of Calico assume none.
     fn settings(&self, facts: &Facts<'_>) -> Option<Map<String, Value>> {
         // The pods of a deleted pool depend on its own settings.
         let pools = cidrs_of(facts.pools);
@@ -335,10 +335,16 @@ impl NewPool {
         let mut spec = model
             .and_then(spec_with_modes)
             .or_else(|| self.usual_settings(facts))?;
+        spec.retain(|key, _| key != "cidr" && key != "disabled");
         spec.insert("blockSize".into(), self.pool.block_size.into());
-        spec.insert("nodeSelector".into(), json!(self.pool.node_selector));
-        spec.insert("disabled".into(), self.pool.disabled.into());
-        spec.retain(|key, value| key != "cidr" && !is_default(value));
+        let copied_selector = spec.get("nodeSelector").and_then(Value::as_str);
+        let copied_selector = copied_selector.filter(|selector| !selector.is_empty());
+        if self.pool.node_selector != copied_selector.unwrap_or("all()") {
+            spec.insert("nodeSelector".into(), json!(self.pool.node_selector));
+        }
+        if self.pool.disabled {
+            spec.insert("disabled".into(), true.into());
+        }
         Some(spec)
     }
 
@@ -356,7 +362,8 @@ impl NewPool {
         let mut all = facts.pools.iter().filter(is_used).map(|row| {
             let mut spec = spec_with_modes(row)?;
             spec.retain(|key, value| {
-                NETWORK_SETTINGS.contains(&key.as_str()) && !is_default(value)
+                let is_off = matches!(value, Value::Null | Value::Bool(false));
+                NETWORK_SETTINGS.contains(&key.as_str()) && !is_off
             });
             Some(spec)
         });
@@ -368,20 +375,6 @@ impl NewPool {
 
 fn spec_with_modes(row: &Row<PoolKind>) -> Option<Map<String, Value>> {
     let mut spec = stored_spec(row)?;
-    state_both_modes(&mut spec);
+    state_modes(&mut spec);
     Some(spec)
-}
-
-/// Returns whether all components of Calico assume a value for a missing field. Felix does not
-/// assume the mode `Never`.
-fn is_default(value: &Value) -> bool {
-    let defaults = [
-        json!(null),
-        json!(false),
-        json!(""),
-        json!("all()"),
-        json!("Automatic"),
-        json!(["Workload", "Tunnel"]),
-    ];
-    defaults.contains(value)
 }

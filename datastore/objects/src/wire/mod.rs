@@ -22,7 +22,7 @@ use serde_json::{Map, Value, json};
 use crate::group::ApiGroup;
 
 pub use lean::{LeanRow, decode_lean, decode_lean_with_owners};
-pub use modes::{Encapsulation, state_both_modes, stored_spec};
+pub use modes::{Encapsulation, state_modes, stored_spec};
 pub(crate) use pools::{MANAGED_BY, is_of_tigera_operator};
 pub use pools::{PoolControllers, part_of_pool};
 pub use singles::{ClusterDetails, locked};

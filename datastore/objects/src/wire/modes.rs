@@ -1,15 +1,19 @@
-//! The encapsulation modes of a pool.
+//! The modes of a pool, which Calico needs although its CRDs do not require them.
 //!
 //! Calico's clients set a missing mode to `Never`, but its CRDs do not. When Felix starts, it ignores
 //! a pool that lacks a mode. If no other pool has the same encapsulation, Felix then takes the pool
 //! for a change of the encapsulation, and exits.
+//!
+//! calico-kube-controllers v3.30 and v3.31 crash on a load balancer pool without an assignment mode.
 
 use ipam::model::PoolKind;
+use ipam::pools::Use;
 use ipam::store::Row;
 use serde_json::{Map, Value};
 
 const IPIP: &str = "ipipMode";
 const VXLAN: &str = "vxlanMode";
+const ASSIGNMENT: &str = "assignmentMode";
 
 /// The `spec` of a pool.
 type Spec = Map<String, Value>;
@@ -37,11 +41,18 @@ fn effective<'a>(spec: &'a Spec, field: &str) -> &'a str {
     }
 }
 
-/// Adds the missing modes to the `spec` of a pool, without changing its encapsulation.
-pub fn state_both_modes(spec: &mut Spec) {
+/// Adds the missing modes to the `spec` of a pool, without changing its behaviour.
+pub fn state_modes(spec: &mut Spec) {
     for field in [IPIP, VXLAN] {
         let mode = effective(spec, field).into();
         spec.insert(field.into(), mode);
+    }
+    // A CRD that lacks this field rejects it, but every Calico with load balancers has it.
+    let uses = spec.get("allowedUses").and_then(Value::as_array);
+    let allows_balancers =
+        uses.is_some_and(|uses| uses.contains(&Use::LoadBalancer.as_str().into()));
+    if allows_balancers && stated(spec, ASSIGNMENT).is_none() {
+        spec.insert(ASSIGNMENT.into(), "Automatic".into());
     }
 }
 

@@ -5,7 +5,7 @@ use ipam::store::{Extra, Revision, Row, Uid};
 use ipnet::IpNet;
 use serde_json::{Map, Value, json};
 
-use super::{FieldError, Fields, V3_METADATA, Wire, WireObject, state_both_modes};
+use super::{FieldError, Fields, V3_METADATA, Wire, WireObject, state_modes};
 use crate::group::ApiGroup;
 
 /// The uses of a pool that names none.
@@ -123,12 +123,12 @@ impl Wire for PoolKind {
 }
 
 /// Returns a new enabled pool with the settings, labels and annotations of an existing one, but
-/// another name and CIDR. It states both encapsulation modes, even if the existing pool does not.
+/// another name and CIDR. It states the modes that Calico needs, even if the existing pool does not.
 pub fn part_of_pool(pool: &Row<PoolKind>, name: &str, cidr: IpNet) -> Row<PoolKind> {
     let object = pool.extra.text().and_then(|t| serde_json::from_str(t).ok());
     let mut object = WireObject(object.unwrap_or_default());
     object.0.remove("status");
-    state_both_modes(object.spec_mut());
+    state_modes(object.spec_mut());
     let kept = ["labels", "annotations"];
     let metadata = object.metadata_mut();
     metadata.retain(|field, _| kept.contains(&field.as_str()));

@@ -430,6 +430,20 @@ fn parts_of_a_pool_keep_its_settings_but_not_its_identity() {
 }
 
 #[test]
+fn parts_of_a_pool_for_load_balancers_state_their_assignment_mode() {
+    let pool = json!({
+        "apiVersion": "crd.projectcalico.org/v1", "kind": "IPPool", "metadata": {"name": "lb"},
+        "spec": {"cidr": "10.0.1.0/24", "allowedUses": ["LoadBalancer"]},
+    });
+    let row = read::<PoolKind>(&pool, ApiGroup::V1).row;
+    let part = part_of_pool(&row, "split-lb-0", "10.0.1.0/26".parse().expect("a CIDR"));
+    assert_eq!(
+        encode(&part, ApiGroup::V1)["spec"]["assignmentMode"],
+        "Automatic"
+    );
+}
+
+#[test]
 fn locking_records_a_reason_and_keeps_everything_else() {
     let open = json!({
         "apiVersion": "projectcalico.org/v3", "kind": "ClusterInformation",
