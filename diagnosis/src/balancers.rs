@@ -1,9 +1,10 @@
-//! Services of the type `LoadBalancer` whose pools are full.
+//! Services of the type `LoadBalancer` that have no address, and their full pools.
 //!
 //! Such pools are small, and often used up on purpose, so a full one needs a person only while a
-//! Service has no address.
+//! Service has no address. Any other wait is only a note, because the Service may be new, or meant
+//! for another provider.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ipam::pools::{Enabled, Family, Use, enabled};
 use ipam_accounting::inventory::{ServiceFacts, Trust};
@@ -13,7 +14,7 @@ use ipam_inspect::named_pools::cidrs_of_pools;
 use crate::placement::FAMILIES;
 use crate::room::{Key, Lack};
 use crate::trial::{Change, NewPool, Trial};
-use crate::{Affected, Area, Facts, Gap, Problem, ProblemKind, Severity, Step};
+use crate::{Affected, Area, Facts, Gap, Problem, ProblemKind, Severity, Step, runbooks};
 
 const KIND: ProblemKind = ProblemKind::LoadBalancerPoolFull;
 
@@ -39,8 +40,7 @@ impl<'a> Balancers<'a> {
             shortages: BTreeMap::new(),
         };
         for family in FAMILIES {
-            let mut pools = enabled(facts.pools, family);
-            pools.retain(|pool| pool.pool.allows(Use::LoadBalancer));
+            let pools = balancer_pools(facts, family);
             let automatic: Vec<_> = pools.iter().filter(|pool| !pool.pool.manual).collect();
             balancers.shortage_in(family, &automatic);
             for (name, service) in facts.cache.services().iter() {
@@ -91,7 +91,46 @@ impl<'a> Balancers<'a> {
         self.shortages
             .iter()
             .map(|(key, shortage)| shortage.problem(self.facts, key))
+            .chain(self.unexplained_waits())
             .collect()
+    }
+
+    /// Returns the note on the waiting Services that Calico may serve, and that no shortage has.
+    fn unexplained_waits(&self) -> Option<Problem> {
+        let facts = self.facts;
+        let pools = FAMILIES
+            .map(|family| balancer_pools(facts, family))
+            .concat();
+        let explained: BTreeSet<&str> = self
+            .shortages
+            .values()
+            .flat_map(|shortage| shortage.services.iter().copied())
+            .collect();
+        let waiting: Vec<&str> = facts
+            .cache
+            .services()
+            .iter()
+            .filter(|(name, service)| lacks_address(service) && !explained.contains(name))
+            .filter(|(_, service)| pools.iter().any(|pool| may_serve(facts, pool, service)))
+            .map(|(name, _)| name)
+            .collect();
+        if waiting.is_empty() {
+            return None;
+        }
+        let are = quantity(waiting.len(), "Service is", "Services are");
+        let cause = format!("{are} waiting for a load balancer address");
+        let check = "if Calico should assign the address, check calico-kube-controllers";
+        Some(Problem {
+            needs_person: false,
+            affected: Affected::of(waiting),
+            steps: vec![Step::see(check, runbooks::SERVICES)],
+            ..Problem::new(
+                ProblemKind::ServiceWaits,
+                Area::Pools,
+                Severity::Risk,
+                cause,
+            )
+        })
     }
 }
 
@@ -141,6 +180,32 @@ impl Shortage<'_> {
     }
 }
 
+fn balancer_pools(facts: &Facts<'_>, family: Family) -> Vec<Enabled> {
+    let mut pools = enabled(facts.pools, family);
+    pools.retain(|pool| pool.pool.allows(Use::LoadBalancer));
+    pools
+}
+
+/// Returns whether a pool is automatic, or a Service requests it or one of its addresses.
+fn may_serve(facts: &Facts<'_>, pool: &Enabled, service: &ServiceFacts) -> bool {
+    let names_pool = |entry: &String| {
+        cidrs_of_pools(facts.pools, std::slice::from_ref(entry))
+            .is_ok_and(|cidrs| cidrs.contains(&pool.cidr))
+    };
+    let mut addresses = service.annotated_addresses.iter().chain(&service.requested);
+    !pool.pool.manual
+        || service.annotated_pools.iter().any(names_pool)
+        || addresses.any(|ip| pool.cidr.contains(ip))
+}
+
+/// Returns whether a load balancer has no address, and is not known to have another provider.
+fn lacks_address(service: &ServiceFacts) -> bool {
+    service.is_load_balancer
+        && !service.has_other_class
+        && !service.has_host_name
+        && service.ingress.is_empty()
+}
+
 /// Returns whether a Service waits for Calico to give it any address of a family. Its cluster IPs
 /// show its families.
 fn waits_for(service: &ServiceFacts, family: Family) -> bool {
@@ -148,10 +213,5 @@ fn waits_for(service: &ServiceFacts, family: Family) -> bool {
         [] => family == Family::V4,
         ips => ips.iter().any(|ip| Family::of_ip(*ip) == family),
     };
-    service.is_load_balancer
-        && has_family
-        && !service.has_other_class
-        && !service.has_host_name
-        && service.ingress.is_empty()
-        && service.annotated_addresses.is_empty()
+    lacks_address(service) && has_family && service.annotated_addresses.is_empty()
 }

@@ -1,6 +1,7 @@
 //! The runbooks that take over where a remedy cannot be tried.
 
 pub(crate) const NO_ADDRESS: &str = "docs/runbooks.md#pods-without-an-address";
+pub(crate) const SERVICES: &str = "docs/runbooks.md#services-without-an-address";
 pub(crate) const TEARDOWN: &str = "docs/runbooks.md#sandboxes-that-cannot-be-removed";
 pub(crate) const ADD_POOL: &str = "docs/runbooks.md#adding-a-pool";
 pub(crate) const TUNNEL_POOL: &str = "docs/runbooks.md#a-pool-for-vxlan-tunnels";

@@ -23,6 +23,7 @@ mod room;
 mod rows;
 mod screen;
 mod selectors;
+mod services;
 mod setups;
 mod tried_steps;
 mod tunnel_room;

@@ -49,6 +49,7 @@ impl ProblemKind {
             | Self::BlockContainsNodes
             | Self::PoolInServiceCidr
             | Self::LoadBalancerPoolFull
+            | Self::ServiceWaits
             | Self::NodeBorrows
             | Self::DeletingPool
             | Self::DisabledPool

@@ -297,11 +297,17 @@ fn free_node_addresses(findings: &[&AnyFinding]) -> Vec<Step> {
 
 fn release_unowned(findings: &[&AnyFinding]) -> Vec<Step> {
     let ips: Vec<_> = findings.iter().copied().filter_map(address).collect();
-    first_steps(ips.chunks(MAX_NAMES).map(|ips| {
+    let mut steps = first_steps(ips.chunks(MAX_NAMES).map(|ips| {
         Step::run(
             "release the addresses manually. The `loadbalancer` controller of \
              calico-kube-controllers normally does this when it is running",
             changes::release().words("--unowned").values(ips),
         )
-    }))
+    }));
+    steps.push(Step::see(
+        "after the release, restart calico-kube-controllers. Otherwise, a recreated Service keeps \
+         losing its address",
+        runbooks::SERVICES,
+    ));
+    steps
 }

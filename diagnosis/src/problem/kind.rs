@@ -68,6 +68,8 @@ problem_kinds! {
     PoolNearlyFull = "pool-nearly-full",
     /// The pools for load balancers have no free address.
     LoadBalancerPoolFull = "load-balancer-pool-full",
+    /// A Service has no load balancer address, and no full pool explains that.
+    ServiceWaits = "service-waits",
     /// No block is left, and strict affinity forbids borrowing.
     StrictAffinity = "strict-affinity",
     /// A node has reached its limit of blocks.
@@ -230,6 +232,7 @@ impl ProblemKind {
             | Self::PoolFull
             | Self::PoolNearlyFull
             | Self::LoadBalancerPoolFull
+            | Self::ServiceWaits
             | Self::StrictAffinity
             | Self::BlockLimit
             | Self::NoNewBlocks

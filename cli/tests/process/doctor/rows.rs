@@ -14,7 +14,7 @@ fn doctor(cluster: &Cluster) -> Diagnosed {
 
 /// Returns a cluster whose pool for load balancers has these settings, and `used` of 8 addresses in
 /// use.
-fn with_balancers(used: usize, settings: Value) -> Cluster {
+pub(super) fn with_balancers(used: usize, settings: Value) -> Cluster {
     // A dump with the Services of several namespaces counts as having all of them.
     let mut cluster = roomy()
         .service("kubernetes", "10.96.0.1")
@@ -43,7 +43,7 @@ fn with_balancers(used: usize, settings: Value) -> Cluster {
 fn a_full_pool_for_load_balancers_needs_a_person_while_a_service_waits() {
     let wording = wording!();
     let late = |cluster: Cluster| cluster.load_balancer("ipv4pools", "[]");
-    let found = doctor(&late(with_balancers(7, json!({}))));
+    let found = doctor(&with_balancers(7, json!({})));
     assert_eq!(found.needs(&[]).area("pools"), "ok");
     let used_up = with_balancers(8, json!({}));
     assert_eq!(doctor(&used_up).needs(&[]).area("pools"), "attention");
@@ -58,7 +58,9 @@ fn a_full_pool_for_load_balancers_needs_a_person_while_a_service_waits() {
     let cured = with_pool_at(waiting, &found, "198.51.100.0");
     let pool = cured.0.last().expect("the pool");
     assert_eq!(pool["spec"]["allowedUses"], json!(["LoadBalancer"]));
-    assert_eq!(doctor(&cured).item["problems"], json!([]));
+    assert_eq!(pool["spec"]["assignmentMode"], "Automatic");
+    // Nothing in a dump assigns the address.
+    doctor(&cured).needs(&[]).reports(&["service-waits"]);
 }
 
 #[test]

@@ -7,9 +7,11 @@
 //! | manifests, last pool in its family | Set `NO_DEFAULT_POOLS`, and remove `CALICO_IPV4POOL_CIDR` and `CALICO_IPV6POOL_CIDR`. | calico-node would create a default pool, and does not start with both settings. |
 
 use ipam::pools::{Enabled, PoolState, Use, enabled};
+use ipam_accounting::inventory::BlockOwner;
 use ipam_accounting::plural::quantity;
 use ipam_accounting::set::overlap;
 use ipam_objects::capabilities::CalicoRelease;
+use ipam_objects::text::quoted;
 use ipnet::IpNet;
 
 use super::unready::REPAIR;
@@ -77,7 +79,18 @@ impl Plan<'_> {
                 return steps;
             }
         }
-        steps.push(Stage::from_steps("", &deletion, &self.blocks_left_behind()));
+        let (of_balancers, of_nodes): (Vec<_>, Vec<_>) = self
+            .input
+            .facts
+            .cache
+            .blocks()
+            .filter(|(_, block)| overlap(block.cidr, cidr))
+            .partition(|(_, block)| block.owner == BlockOwner::Virtual);
+        steps.push(Stage::from_steps(
+            &prefer_calicoctl(&self.pool.name, of_balancers.len()),
+            &deletion,
+            &blocks_left_behind(of_nodes.len()),
+        ));
         steps
     }
 
@@ -172,21 +185,33 @@ impl Plan<'_> {
         let [_, wait] = calico.roll_out();
         Preparation::Possible(step(description, [set, wait]))
     }
+}
 
-    /// Returns a sentence about the blocks that outlast a disabled pool.
-    fn blocks_left_behind(&self) -> String {
-        let blocks = self.input.facts.cache.blocks();
-        let count = blocks
-            .filter(|(_, b)| overlap(b.cidr, self.pool.cidr))
-            .count();
-        if count == 0 {
-            return String::new();
-        }
-        format!(
-            "The deletion leaves {} for the operator to release. Until then, Calico does not \
-             accept a different block size for this range, and BGP, if you use it, still routes \
-             the blocks.",
-            quantity(count, "empty block", "empty blocks")
-        )
+/// Returns a sentence about the blocks of load balancers, if a pool has any.
+fn prefer_calicoctl(pool: &str, blocks: usize) -> String {
+    if blocks == 0 {
+        return String::new();
     }
+    format!(
+        "Use `calicoctl delete ippool {}` instead of the following command, because kubectl leaves \
+         {} that the operator never releases.",
+        quoted(pool),
+        quantity(
+            blocks,
+            "empty load balancer block",
+            "empty load balancer blocks"
+        )
+    )
+}
+
+/// Returns a sentence about the blocks of nodes, if any outlast a pool.
+fn blocks_left_behind(count: usize) -> String {
+    if count == 0 {
+        return String::new();
+    }
+    format!(
+        "The deletion leaves {} for the operator to release. Until then, Calico does not accept a \
+         different block size for this range, and BGP, if you use it, still routes the blocks.",
+        quantity(count, "empty block", "empty blocks")
+    )
 }
