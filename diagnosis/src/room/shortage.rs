@@ -348,7 +348,7 @@ impl Shortage {
             }
             Lack::NoPool => format!("there is no enabled IPv{version} pool for pods"),
             Lack::Unselected => {
-                format!("no IPv{version} pool matches the pod's namespace on {nodes}")
+                format!("no IPv{version} pool selects both {nodes} and the pod's namespace")
             }
             Lack::Unusable(Unusable { entry, why }) => {
                 let subject = self.namings.subject().unwrap_or_default();

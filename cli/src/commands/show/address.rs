@@ -166,9 +166,7 @@ pub(super) fn text(a: &AddressAssignment) -> String {
         AssignmentState::Unknown => return format!("the state of {ip} is unknown ({why})\n"),
         AssignmentState::NotAssigned => return format!("{ip} is not assigned\n"),
         AssignmentState::Cooling => {
-            return format!(
-                "{ip} was released and is in its cooldown, so it is not available yet\n"
-            );
+            return format!("{ip} was released but is not yet freed in its block\n");
         }
         AssignmentState::Leaked => format!("IP {ip} is leaked because {why}\n"),
         AssignmentState::InUse => format!("IP {ip} is in use\n"),

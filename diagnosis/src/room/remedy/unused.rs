@@ -166,7 +166,7 @@ impl<'a> Unused<'a> {
             }
             Some(_) if !frees_blocks => {
                 evidence.push(format!(
-                    "{leaked} leaked, but releasing leaks would not free enough addresses"
+                    "{leaked} leaked, but releasing leaks would not free enough addresses at once"
                 ));
             }
             _ => {}
