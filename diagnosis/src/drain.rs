@@ -167,12 +167,14 @@ impl Drain {
             lost_tunnels,
             hanging: &hanging::hanging_pods(input, &pool),
         };
+        let has_moves = room.is_some();
+        let mut room = room.unwrap_or_default();
         let stages = match verdict {
             DrainVerdict::Safe => plan.deletion(),
             // Commands that rest on a part of the facts could do harm.
             _ if !doubts.is_empty() => Vec::new(),
             DrainVerdict::Unknown => Vec::new(),
-            DrainVerdict::Unsafe => plan.drain(room.as_ref().unwrap_or(&Elsewhere::default())),
+            DrainVerdict::Unsafe => plan.drain(&mut room),
         };
         reasons.extend(doubts.iter().chain(&unseen).map(ToString::to_string));
         reasons.extend(input.templates.doubt.clone());
@@ -185,7 +187,7 @@ impl Drain {
             residents: residents.all,
             verdict,
             reasons,
-            room,
+            room: (has_moves || !room.shortfalls.is_empty()).then_some(room),
             stages,
         })
     }

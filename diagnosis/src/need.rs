@@ -49,6 +49,13 @@ pub(crate) struct Tight {
     pub room: NodeRoom,
 }
 
+impl Tight {
+    /// Returns whether fewer than so many pods get an address.
+    pub(crate) fn is_short_of(&self, count: usize) -> bool {
+        self.need.unusable.is_some() || self.room.total() < count as u128
+    }
+}
+
 /// Returns the index of a family in an array with an entry for each.
 pub(crate) fn index_of(family: Family) -> usize {
     usize::from(family == Family::V6)

@@ -6,6 +6,7 @@ mod outages;
 mod permissions;
 mod planned_pools;
 mod races;
+mod replacements;
 mod stops;
 
 use ipam_tests::lab::cluster::{Cluster, annotated};

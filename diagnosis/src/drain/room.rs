@@ -179,7 +179,7 @@ pub(super) fn elsewhere(
         };
         let (moving, staying): (Vec<_>, Vec<_>) =
             needs.into_iter().partition(|need| need.family == family);
-        // One address of the other family is enough, because the old pod gives its own back.
+        // One address of the other family is enough here. The guard counts those that do not return.
         for need in &staying {
             let left = need.room(&mut survey, &host);
             asked.extend(cidrs_of_pools(input.facts.pools, &left.pools).unwrap_or_default());

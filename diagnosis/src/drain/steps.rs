@@ -121,8 +121,9 @@ impl<'a> Plan<'a> {
         )
     }
 
-    /// Returns the steps for a pool that cannot be deleted yet.
-    pub(super) fn drain(&self, room: &Elsewhere) -> Vec<Stage> {
+    /// Returns the steps for a pool that cannot be deleted yet. Adds the addresses that only its
+    /// rollouts would lack to `room`.
+    pub(super) fn drain(&self, room: &mut Elsewhere) -> Vec<Stage> {
         let mut steps = self.prepare_destination(room);
         if steps.is_empty() {
             steps.extend(self.disabling.as_ref().err().map(Stage::refused));
@@ -133,7 +134,7 @@ impl<'a> Plan<'a> {
             obstacles.extend(self.investigate_hanging_pods(
                 "Do not restart anything until each waiting pod is running or has been deleted.",
             ));
-            obstacles.extend(self.forbid_replacements());
+            obstacles.extend(self.forbid_replacements(room));
             // Where a restart is forbidden, the remedy ends with one, which must wait as well.
             let may_apply = |remedy: Remedy| obstacles.is_empty() || !remedy.forbids_restart();
             steps.extend(self.remedy_steps(|r| r < Remedy::TemplateAnnotation && may_apply(r)));

@@ -47,7 +47,7 @@ impl<'a> RoomRemedies<'a> {
         let mut shortages = BTreeMap::<Key, Shortage<'a>>::new();
         for finding in findings {
             let mut needs = failing_needs(facts, &mut survey, finding);
-            needs.retain(|tight| tight.need.unusable.is_some() || tight.room.total() == 0);
+            needs.retain(|tight| tight.is_short_of(1));
             let helps_tunnel = |pods: &Tight| advice.tunnels().can_use(finding, &pods.room.pools);
             if let Some(tunnel) = advice.tunnels().get(finding)
                 && !needs.iter().any(helps_tunnel)

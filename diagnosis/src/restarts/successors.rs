@@ -19,7 +19,7 @@ use crate::message::{is_ipam_error, other_network};
 use crate::naming::Naming;
 use crate::need::{Need, Tight, TunnelNeeds, index_of, usual_families};
 use crate::pending::waiting_pods;
-use crate::placement::{Host, Placement};
+use crate::placement::{Host, Placement, Shortfall};
 use crate::trial::Trial;
 use crate::{Affected, Command, Facts, Requests, Step, runbooks};
 
@@ -260,39 +260,52 @@ impl<'a> Successors<'a> {
 
     fn is_running(&self, pod: PodId) -> bool {
         let has_address = self.facts.pod(pod).is_some_and(|pod| !pod.ips.is_empty());
-        has_address && !self.is_on_unready_node(pod)
+        let is_terminating = self.groups.get(&pod).is_some_and(|group| group.is_deleted);
+        has_address && !is_terminating && !self.is_on_unready_node(pod)
     }
 
-    /// Returns whether the successors of all these pods together get their addresses. One takes a
+    /// Returns the addresses that the successors of all these pods together do not get. One takes a
     /// further address unless the old one returns to a pool that it can use. An address for which
     /// an annotation names pools is left out, because a drain may change that annotation first.
-    pub(crate) fn have_room(&self, pods: BTreeSet<PodId>) -> bool {
+    /// What a pod is known to lack (`has_no_room`) always counts.
+    pub(crate) fn shortfalls(
+        &self,
+        pods: BTreeSet<PodId>,
+        has_no_room: impl Fn(PodId) -> bool,
+    ) -> Vec<Shortfall> {
         let facts = &self.facts;
         let mut counts = BTreeMap::<_, usize>::new();
         for pod in pods.into_iter().filter(|pod| self.is_running(*pod)) {
             let Some(PodRequest::Any { pools: named, .. }) = self.request(pod) else {
                 continue;
             };
-            let is_plain = |tight: &Tight| named[index_of(tight.need.family)].is_empty();
-            let needs = self.needs(pod).into_iter().flatten();
-            for Tight { node, need, room } in needs.filter(is_plain) {
-                let pools = cidrs_of_pools(facts.pools, &room.pools).unwrap_or_default();
-                let returns = |ip: &IpAddr| {
-                    pools.iter().any(|pool| pool.contains(ip)) && !facts.is_reserved((*ip).into())
-                };
-                if !facts
-                    .pod(pod)
-                    .is_some_and(|pod| pod.ips.iter().any(returns))
-                {
-                    *counts.entry((node, need)).or_default() += 1;
+            for tight in self.needs(pod).into_iter().flatten() {
+                let is_plain = named[index_of(tight.need.family)].is_empty();
+                let is_lacking = has_no_room(pod) && tight.is_short_of(1);
+                if is_lacking || is_plain && !self.returns_address(pod, &tight.room.pools) {
+                    *counts.entry((tight.node, tight.need)).or_default() += 1;
                 }
             }
         }
         let mut placement = Placement::new(self.trial.copy(), Default::default(), self.trial.now());
-        counts.into_iter().all(|((node, need), count)| {
-            Host::from_node(facts.cache, node)
-                .is_none_or(|host| placement.pods(&host, &[need], count).count == count)
-        })
+        for ((node, need), count) in counts {
+            if let Some(host) = Host::from_node(facts.cache, node) {
+                placement.pods(&host, &[need], count);
+            }
+        }
+        placement.shortfalls
+    }
+
+    /// Returns whether the end of a pod lets one of these pools assign its address again.
+    fn returns_address(&self, pod: PodId, pools: &[String]) -> bool {
+        let facts = &self.facts;
+        let cidrs = cidrs_of_pools(facts.pools, pools).unwrap_or_default();
+        let returns = |ip: &IpAddr| {
+            cidrs.iter().any(|cidr| cidr.contains(ip)) && !facts.is_reserved((*ip).into())
+        };
+        facts
+            .pod(pod)
+            .is_some_and(|pod| pod.ips.iter().any(returns))
     }
 
     pub(super) fn obstacle(&self, pod: PodId) -> Option<Obstacle> {
@@ -374,8 +387,19 @@ impl<'a> Successors<'a> {
 
     /// Returns the need that the successor of a pod may not meet, as the last of so many.
     pub(super) fn lack(&self, pod: PodId, count: usize) -> Option<Tight> {
-        self.needs(pod)?
-            .find(|tight| tight.need.unusable.is_some() || tight.room.total() < count as u128)
+        self.needs(pod)?.find(|tight| tight.is_short_of(count))
+    }
+
+    /// Returns the families that the successor of a pod gets unless an annotation chooses. Windows
+    /// nodes have their own CNI configuration, of which only the pod's addresses tell.
+    fn families(&self, pod: PodId, host: &Host) -> Vec<Family> {
+        let ips = self.facts.pod(pod).map_or(&[][..], |pod| &pod.ips[..]);
+        let has = |family: &Family| ips.iter().any(|ip| Family::of_ip(*ip) == *family);
+        let mut families = self.usual.clone();
+        if host.windows && families.iter().any(has) {
+            families.retain(has);
+        }
+        families
     }
 
     /// Returns each need of the successor of a pod, with its room on the same node.
@@ -386,7 +410,9 @@ impl<'a> Successors<'a> {
             .filter(|_| self.other_ipam(pod).is_none())?;
         let group = self.groups.get(&pod)?;
         let labels = self.requests.dump.namespaces.get(&group.namespace);
-        let needs = Need::of_families(&self.request(pod)?, &self.usual, |family, entries| {
+        let host = Host::of(facts.cache, node);
+        let families = self.families(pod, &host);
+        let needs = Need::of_families(&self.request(pod)?, &families, |family, entries| {
             let naming = Naming::of_pod(facts, &group.namespace, Some(group), family, entries);
             Need::named_in(
                 facts.pools,
@@ -395,7 +421,6 @@ impl<'a> Successors<'a> {
                 naming,
             )
         });
-        let host = Host::of(facts.cache, node);
         Some(needs.into_iter().map(move |need| {
             let need = self.trial.redirected(&need);
             let room = need.room(&mut self.survey.borrow_mut(), &host);

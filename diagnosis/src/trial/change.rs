@@ -15,6 +15,7 @@ use ipnet::IpNet;
 use super::users::Protection;
 use super::{NewPool, Trial};
 use crate::facts::cidrs_of;
+use crate::naming::first_unusable;
 use crate::need::{Need, PodNeeds};
 use crate::placement::Host;
 
@@ -179,6 +180,8 @@ impl Trial<'_> {
             {
                 need.named.retain(|named| named.trunc() != cidr);
                 need.named.extend(*successor);
+                let entries: Vec<String> = need.named.iter().map(IpNet::to_string).collect();
+                need.unusable = first_unusable(self.facts().pools, &entries, &need.named);
             }
         }
         need

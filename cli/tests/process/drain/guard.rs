@@ -7,14 +7,14 @@ use super::outages::{DISABLE, plan};
 use crate::drain::{Workloads as _, advice, commands_with_probe, owned, printed_plan};
 use crate::support::fixtures::{of_pod, of_tunnel};
 
-const RESTART: &str = "rollout restart statefulset/db";
+pub(super) const RESTART: &str = "rollout restart statefulset/db";
 const RECREATE: &str = "delete and recreate";
 
 fn vxlan() -> Value {
     json!({"vxlanMode": "Always", "ipipMode": "Never"})
 }
 
-fn of_db() -> Value {
+pub(super) fn of_db() -> Value {
     owned("apps/v1", "StatefulSet", "db")
 }
 
@@ -27,7 +27,7 @@ fn with_pod(cluster: Cluster, name: &str, ips: [&str; 2]) -> Cluster {
 }
 
 /// Returns a cluster with a pod in a second namespace, which shows that the dump has all pods.
-fn one_node() -> Cluster {
+pub(super) fn one_node() -> Cluster {
     Cluster::new("v3.32.1")
         .node("a")
         .core("Namespace", "other")
@@ -37,7 +37,7 @@ fn one_node() -> Cluster {
 
 /// Returns two dual-stack pods, of which `db-0` is in the pool `old`. Only the IPv6 addresses of so
 /// many are allocated, in the pool `six` with these fields.
-fn dual_stack(allocated: usize, six: Value) -> Cluster {
+pub(super) fn dual_stack(allocated: usize, six: Value) -> Cluster {
     let owners = [of_pod("db-0", "a"), of_pod("web", "a")];
     let mut pools = one_node()
         .pool("old", "10.0.0.0/24")

@@ -2,12 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ipam::pools::Use;
+use ipam::pools::{Family, Use};
+use ipam_accounting::plural::quantity;
 use ipam_inspect::adoption::case_in_any_pool;
 
 use super::super::residents::Remedy;
 use super::super::room::Elsewhere;
 use super::{Plan, Stage, step};
+use crate::naming::Naming;
+use crate::placement::FAMILIES;
 use crate::restarts::{Obstacle, Successors};
 use crate::{Affected, Command, Step, adopt_or_doctor, runbooks};
 
@@ -53,7 +56,8 @@ impl Plan<'_> {
     }
 
     /// Returns a step if some pods must not be replaced. A rollout also ends those outside the pool.
-    pub(super) fn forbid_replacements(&self) -> Option<Stage> {
+    /// Adds the addresses that the replacements would lack to `room`.
+    pub(super) fn forbid_replacements(&self, room: &mut Elsewhere) -> Option<Stage> {
         let facts = &self.input.facts;
         let drained = self.closed.after(self.pool.disabling());
         let successors = Successors::new(facts, facts.requests?, drained);
@@ -62,7 +66,7 @@ impl Plan<'_> {
         let mut replaced = BTreeSet::new();
         for resident in &self.residents.all {
             let member = |name: &String| facts.cache.pod_id(&resident.namespace, name);
-            // The drain has found room for its own pods.
+            // The drain has found room for the addresses that leave the pool.
             for pod in resident.members.iter().filter_map(member) {
                 found.insert(pod, successors.harm(pod));
                 replaced.extend(resident.remedy.replaces_pods().then_some(pod));
@@ -80,18 +84,23 @@ impl Plan<'_> {
                 }
             }
         }
+        let has_no_room = |pod| found.get(&pod) == Some(&Some(Obstacle::NoRoom));
+        let mut shortfalls = successors.shortfalls(replaced, has_no_room);
+        shortfalls.sort_by(|a, b| a.node.cmp(&b.node));
+        let is_short = !shortfalls.is_empty();
+        room.shortfalls.extend(shortfalls);
         let obstacles: Vec<_> = found
             .into_iter()
             .filter_map(|(pod, obstacle)| Some((pod, obstacle?)))
             .collect();
-        if obstacles.is_empty() && !successors.have_room(replaced) {
-            let why = "Do not restart anything yet. The replaced pods also have addresses outside \
-                this pool that new pods cannot use, so some replacements would get no address.";
-            let add = Step::see(
-                "first add a pool in the IP family of those addresses",
-                runbooks::ADD_POOL,
-            );
-            return Some(Stage::from_steps(why, &[add], ""));
+        if obstacles.is_empty() && is_short {
+            let why = "Do not restart anything yet, because some replacement pods would get no \
+                address.";
+            let steps: Vec<Step> = FAMILIES
+                .into_iter()
+                .filter_map(|family| self.provide_addresses(room, family))
+                .collect();
+            return Some(Stage::from_steps(why, &steps, ""));
         }
         // `doctor` reports a missing pool for tunnels only once pods are unreachable.
         let is_diagnosed =
@@ -103,5 +112,26 @@ impl Plan<'_> {
             &steps,
             "",
         ))
+    }
+
+    /// Returns a step if nodes lack addresses of a family.
+    fn provide_addresses(&self, room: &Elsewhere, family: Family) -> Option<Step> {
+        let missing = room.missing(family);
+        let nodes = match missing.len() {
+            0 => return None,
+            1 => "node",
+            _ => "nodes",
+        };
+        let total: usize = missing.values().sum();
+        let mut text = format!(
+            "first provide at least {} for {nodes} {}, for example with another IPv{} pool",
+            quantity(total, "more address", "more addresses"),
+            Affected::of(missing.keys()).phrase(3),
+            family.number()
+        );
+        if Naming::of_cni_config(&self.input.facts, family).is_some() {
+            text += ". As long as calico-config lists pools, it must also list the new pool";
+        }
+        Some(Step::see(text, runbooks::ADD_POOL))
     }
 }
