@@ -30,5 +30,6 @@ config:
 # prometheusRule:
 #   enabled: true
 #   additionalLabels: {release: kube-prometheus-stack}
+#   runbookUrl: https://github.com/OWNER/REPOSITORY/blob/main/docs/runbooks.md
 # grafanaDashboard:
 #   enabled: true

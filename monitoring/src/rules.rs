@@ -234,7 +234,8 @@ alerts! {
          up{$sel} == 1) or on () absent(up{$sel} == 1)"
         "ipam-operator$cluster is down or cannot be scraped."
         "Prometheus cannot scrape any ipam-operator replica. Running pods are not affected, but \
-         the operator cannot release leaked addresses while it is down. Run `kubectl get pods -A \
+         the operator cannot release leaked addresses while it is down. The other IPAM alerts \
+         resolve meanwhile, even if their causes remain. Run `kubectl get pods -A \
          -l app.kubernetes.io/name=ipam-operator`. If the pods are running, check the scrape \
          configuration.";
     IPAMOperatorReplicaDown Info "30m"

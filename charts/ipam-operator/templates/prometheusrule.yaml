@@ -1,6 +1,8 @@
 {{- if include "ipam-operator.monitors" (list . .Values.prometheusRule "PrometheusRule") }}
 {{- $of := .Values.prometheusRule }}
 {{- $thresholds := dict "IPAMPoolNearlyFull" "> 0.9" "IPAMCoolingFillsPool" "> 0.2" "IPAMLeaksHigh" "> 0.25" }}
+{{- /* These queries span namespaces, but Alertmanager is often routed by that label. */}}
+{{- $withoutNamespace := list "IPAMOperatorAbsent" "IPAMOperatorNoClusterSeries" "IPAMOperatorTwoLeaders" }}
 {{- $rules := .Files.Get "files/rules.yaml" | fromYaml }}
 {{- include "ipam-operator.checkRules" . }}
 apiVersion: monitoring.coreos.com/v1
@@ -37,6 +39,9 @@ spec:
         {{- $_ := set $rule.annotations "dashboard_url" (printf "%s/d/%s{{ with $labels.cluster }}&var-cluster={{ . }}{{ end }}" (trimSuffix "/" .) $to) }}
         {{- end }}
         {{- $_ := set $rule.labels "severity" (get $of.severities $rule.alert | default $rule.labels.severity) }}
+        {{- if has $rule.alert $withoutNamespace }}
+        {{- $_ := set $rule.labels "namespace" (include "ipam-operator.namespace" $) }}
+        {{- end }}
         {{- $_ := set $rule "labels" (mergeOverwrite $rule.labels (default dict $of.alertLabels)) }}
         {{- end }}
         - {{- toYaml $rule | nindent 10 }}

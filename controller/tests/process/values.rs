@@ -16,6 +16,7 @@ use table::{required_values, values};
 use super::objects::{Objects, changes, collection, objects};
 use super::repo;
 
+mod alert_labels;
 mod derived;
 mod example;
 mod monitors;
