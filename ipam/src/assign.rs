@@ -46,8 +46,9 @@ use crate::{Error, Ipam};
 impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// Assigns addresses, IPv4 first. Fewer addresses than requested are not an error:
     /// [`FamilyAssignment::stopped`] holds the reason, if there is one. Each address has the prefix
-    /// length of its block, such as /26. Use [`IpNet::addr`](crate::IpNet::addr) to get the address
-    /// alone. The [guide](crate::guide) has an example.
+    /// length of its block, such as /26, unless [the handle already held it](FamilyAssignment::ips).
+    /// Use [`IpNet::addr`](crate::IpNet::addr) to get the address alone. The [guide](crate::guide)
+    /// has an example.
     ///
     /// # Errors
     /// An error means that this call has left no address assigned. If the call fails after it has

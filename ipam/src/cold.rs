@@ -30,6 +30,33 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     ///
     /// # Errors
     /// See [`Error`]. A block that does not exist is not an error.
+    ///
+    /// # Examples
+    /// A released address is freed only after its cooldown. This client has a simulated clock:
+    ///
+    /// ```
+    /// use std::time::Duration;
+    /// use ipam::{AssignIp, Clock as _, Config, Error, HandleId};
+    ///
+    /// # let lab = ipam_lab::Lab::new(&["10.0.0.0/24"], &["node-1"]);
+    /// # let ipam = &lab.ipam;
+    /// # futures::executor::block_on(async {
+    /// # let clock = &lab.clock;
+    /// let config = Config { cooldown_seconds: 120, ..Config::default() };
+    /// ipam.set_config(&config).await?;
+    /// let ip = "10.0.0.7".parse()?;
+    /// ipam.assign_ip(&AssignIp::new(ip, "node-1").handle("web")).await?;
+    /// let block = ipam.assignment_attributes(ip).await?.block;
+    ///
+    /// ipam.release_by_handle(&HandleId::new("web")).await?;
+    /// assert!(ipam.collect_cold(&config, block).await?.ips.is_empty());
+    /// assert_eq!(ipam.assignment_attributes(ip).await, Err(Error::InCooldown(ip)));
+    ///
+    /// clock.set(clock.now() + Duration::from_secs(121));
+    /// assert_eq!(ipam.collect_cold(&config, block).await?.ips, [ip]);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// # }).unwrap();
+    /// ```
     pub async fn collect_cold(&self, config: &Config, cidr: BlockCidr) -> Result<Collected, Error> {
         let done = modify::<BlockKind, _, _, Infallible, _>(&self.store, &cidr, |row| {
             let Some(row) = row else {

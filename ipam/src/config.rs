@@ -14,6 +14,29 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// # Errors
     /// [`Error::InvalidConfig`] if `config` is not valid; [`Error::Store`] if the datastore failed,
     /// with [`StoreError::Conflict`] if another client changed the configuration concurrently.
+    ///
+    /// # Examples
+    /// A missing configuration reads as the default. Both of these settings need strict affinity:
+    ///
+    /// ```
+    /// use ipam::{Config, Error};
+    ///
+    /// # let lab = ipam_lab::Lab::new(&["10.0.0.0/24"], &["node-1"]);
+    /// # let ipam = &lab.ipam;
+    /// # futures::executor::block_on(async {
+    /// assert_eq!(ipam.get_config().await?, Config::default());
+    /// for mut config in [
+    ///     Config { max_blocks_per_host: 4, ..Config::default() },
+    ///     Config { auto_allocate_blocks: false, ..Config::default() },
+    /// ] {
+    ///     assert!(matches!(ipam.set_config(&config).await, Err(Error::InvalidConfig(_))));
+    ///     config.strict_affinity = true;
+    ///     ipam.set_config(&config).await?;
+    ///     assert_eq!(ipam.get_config().await?, config);
+    /// }
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// # }).unwrap();
+    /// ```
     pub async fn set_config(&self, config: &Config) -> Result<(), Error> {
         config.validate().map_err(Error::InvalidConfig)?;
         match self.stored_config().await? {

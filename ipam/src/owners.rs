@@ -154,6 +154,36 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     ///
     /// # Errors
     /// See [`Error`].
+    ///
+    /// # Examples
+    /// A migrating virtual machine hands its address to another pod, without a release:
+    ///
+    /// ```
+    /// use ipam::owners::{OwnerRef, OwnerUpdate};
+    /// use ipam::{AssignIp, Attrs};
+    ///
+    /// # let lab = ipam_lab::Lab::new(&["10.0.0.0/24"], &["node-1"]);
+    /// # let ipam = &lab.ipam;
+    /// # futures::executor::block_on(async {
+    /// let pod = |name: &str| {
+    ///     Attrs::from([("namespace".into(), "vms".into()), ("pod".into(), name.into())])
+    /// };
+    /// let ip = "10.0.0.7".parse()?;
+    /// ipam.assign_ip(&AssignIp::new(ip, "node-1").handle("vm").attrs(pod("source"))).await?;
+    /// let before = ipam.assignment_attributes(ip).await?;
+    ///
+    /// let mut update = OwnerUpdate::default();
+    /// update.active.expect = Some(OwnerRef { namespace: "vms".into(), name: "source".into() });
+    /// update.active.set = Some(pod("target"));
+    /// ipam.set_owner_attributes(ip, "vm", &update).await?;
+    /// let after = ipam.assignment_attributes(ip).await?;
+    /// assert_eq!((after.active, after.seq), (pod("target"), before.seq));
+    ///
+    /// // The precondition no longer holds.
+    /// assert!(ipam.set_owner_attributes(ip, "vm", &update).await.is_err());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// # }).unwrap();
+    /// ```
     pub async fn set_owner_attributes(
         &self,
         ip: IpAddr,

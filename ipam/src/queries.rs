@@ -158,6 +158,26 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     ///
     /// # Errors
     /// Returns an error if pools, reservations or blocks cannot be read.
+    ///
+    /// # Examples
+    /// An address can be both in use and reserved, so read `available` instead of deriving it.
+    /// Here, 10.0.0.0/25 is reserved in the pool 10.0.0.0/24:
+    ///
+    /// ```
+    /// use ipam::AssignIp;
+    ///
+    /// # let lab = ipam_lab::Lab::new(&["10.0.0.0/24"], &["node-1"]);
+    /// # let ipam = &lab.ipam;
+    /// # futures::executor::block_on(async {
+    /// # lab.reserve("lower-half", &["10.0.0.0/25"]);
+    /// ipam.assign_ip(&AssignIp::new("10.0.0.7".parse()?, "node-1")).await?;
+    /// let pools = ipam.utilization(&["10.0.0.0/24"]).await?;
+    /// let counts = &pools[0].counts;
+    /// assert_eq!((counts.capacity, counts.in_use, counts.reserved), (256, 1, 128));
+    /// assert_eq!(counts.available, 128);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// # }).unwrap();
+    /// ```
     pub async fn utilization(&self, wanted: &[&str]) -> Result<Vec<PoolUtilization>, StoreError> {
         let (pools, reservations, blocks) = try_join!(
             Table::<PoolKind>::list(&self.store, &(), Freshness::Latest),
@@ -274,6 +294,19 @@ pub(crate) fn check_decodable(rows: &Listing<ReservationKind>) -> Result<(), Sto
 
 /// Returns the number of addresses in a CIDR that these reservations cover. Addresses that several
 /// of them cover count once.
+///
+/// # Examples
+/// The second reservation lies within the first, and the third outside the CIDR:
+///
+/// ```
+/// use ipam::Reservation;
+/// use ipam::queries::reserved_in;
+///
+/// let reservations = ["10.0.0.32/28", "10.0.0.40/29", "10.9.0.1"]
+///     .map(|entry| Reservation { entries: vec![entry.into()] });
+/// assert_eq!(reserved_in("10.0.0.0/24".parse()?, &reservations), 16);
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 pub fn reserved_in<'a>(
     cidr: IpNet,
     reservations: impl IntoIterator<Item = &'a Reservation>,

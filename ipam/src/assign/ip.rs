@@ -32,6 +32,23 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     ///
     /// # Errors
     /// See [`Error`]. After [`Error::UnknownOutcome`] the address may be assigned.
+    ///
+    /// # Examples
+    /// The pool must allow the intended use, unless that is empty. This pool is for pods and tunnels:
+    ///
+    /// ```
+    /// use ipam::{AssignIp, Error, Use};
+    ///
+    /// # let lab = ipam_lab::Lab::new(&["10.0.0.0/24"], &["node-1"]);
+    /// # let ipam = &lab.ipam;
+    /// # futures::executor::block_on(async {
+    /// let request = AssignIp::new("10.0.0.7".parse()?, "node-1");
+    /// let of_balancer = request.clone().intended_use(Use::LoadBalancer);
+    /// assert!(matches!(ipam.assign_ip(&of_balancer).await, Err(Error::Pool(_))));
+    /// assert_eq!(ipam.assign_ip(&request.intended_use("")).await, Ok(None));
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// # }).unwrap();
+    /// ```
     pub async fn assign_ip(&self, args: &AssignIp) -> Result<Option<String>, Error> {
         check_host(&args.host)?;
         if let Some(handle) = &args.handle {

@@ -263,10 +263,11 @@ impl AssignIp {
     }
 
     /// Sets the intended use: a [`Use`], or its name in the allowed uses of a pool. The allowed
-    /// uses of the pool are checked only if this is set.
+    /// uses of the pool are checked only if this is set and not empty.
     #[must_use]
     pub fn intended_use(mut self, intended_use: impl AsRef<str>) -> Self {
-        self.intended_use = Some(intended_use.as_ref().into());
+        let name = intended_use.as_ref();
+        self.intended_use = (!name.is_empty()).then(|| name.into());
         self
     }
 
@@ -375,7 +376,7 @@ impl FamilyAssignment {
         self.ips.len() >= self.requested
     }
 
-    /// Returns a one-line description of what is missing; `None` if the request was met.
+    /// Returns a one-line description of what is missing, and why; `None` if the request was met.
     pub fn shortfall(&self, family: Family) -> Option<String> {
         if self.is_met() {
             return None;
@@ -387,6 +388,12 @@ impl FamilyAssignment {
             family.number()
         )];
         parts.extend(self.messages.iter().cloned());
+        if let Some(error) = &self.stopped {
+            let reason = crate::error::chain(error);
+            if !parts.iter().any(|part| part.contains(&reason)) {
+                parts.push(reason);
+            }
+        }
         parts.extend(
             self.reserved_by
                 .iter()

@@ -331,7 +331,12 @@ pub fn calico_error(error: &Error) -> String {
 
 /// Returns the error of Calico's plugin if addresses of a family are missing.
 pub fn calico_shortfall(got: &FamilyAssignment, family: Family) -> Option<String> {
-    let why = got.shortfall(family)?;
+    // Calico's text has only the messages.
+    let without_error = FamilyAssignment {
+        stopped: None,
+        ..got.clone()
+    };
+    let why = without_error.shortfall(family)?;
     let version = family.number();
     Some(format!("failed to request IPv{version} addresses: {why}"))
 }

@@ -86,10 +86,30 @@ fn reports_the_shortfall_of_a_family_without_pools() {
         .expect("IPv4 is assigned")
         .v6
         .expect("requested");
+    let reason = got.stopped.as_ref().expect("there is no pool");
     assert_eq!(
-        got.shortfall(Family::V6).as_deref(),
-        Some("Assigned 0 out of 3 requested IPv6 addresses")
+        got.shortfall(Family::V6),
+        Some(format!(
+            "Assigned 0 out of 3 requested IPv6 addresses; {reason}"
+        ))
     );
+}
+
+#[test]
+fn a_shortfall_gives_its_reason_once() {
+    for (may_claim, reason) in [
+        (true, Error::BlockLimit(1)),
+        (false, Error::AutoAllocateDisabled),
+    ] {
+        let lab = Lab::new(&["10.0.0.0/24@30"], &["a"]);
+        lab.ips(&want("a", 1));
+        lab.strict(true);
+        lab.config(|config| config.auto_allocate_blocks = may_claim);
+        let got = lab.assign(&want("a", 9).max_blocks(may_claim.into()));
+        let got = got.expect("three are assigned").v4.expect("requested");
+        let text = got.shortfall(Family::V4).expect("six are missing");
+        assert_eq!(text.matches(&reason.to_string()).count(), 1, "{text}");
+    }
 }
 
 #[test]

@@ -259,7 +259,7 @@ fn given_address(args: &Value) -> AssignIp {
     if let Some(handle) = args["handle"].as_str() {
         request = request.handle(handle);
     }
-    if let Some(purpose) = args["use"].as_str().filter(|name| !name.is_empty()) {
+    if let Some(purpose) = args["use"].as_str() {
         request = request.intended_use(purpose);
     }
     if let Some(reserve) = reserve(args, Family::V4) {
