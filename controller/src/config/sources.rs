@@ -312,6 +312,20 @@ fn collect_values(
         }
         let prefix = format!("{path}.");
         let is_section = KEYS.iter().any(|key| key.path.starts_with(&prefix));
+        // Without a space after its colon, a key and its value are one valid text in YAML.
+        let text = if is_section {
+            value.as_str()
+        } else {
+            Some(name.as_str())
+        };
+        if let Some(text) = text
+            && text.contains('\u{a0}')
+        {
+            wrong.push(format!(
+                "{path}: {text:?} has a no-break space: replace it with a space"
+            ));
+            continue;
+        }
         if !is_section {
             wrong.push(format!(
                 "{path}: unknown key; did you mean {}?",

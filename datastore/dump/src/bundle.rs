@@ -28,6 +28,8 @@ pub(crate) struct Preview {
     pub is_data: bool,
     /// Whether the start of the text has the words of Kubernetes objects.
     pub resembles: bool,
+    /// Whether it has such words, and its lines end in CR without LF.
+    pub has_bare_cr: bool,
 }
 
 fn file_name(path: &str) -> &str {
@@ -51,6 +53,7 @@ impl Preview {
         is_wanted: false,
         is_data: false,
         resembles: false,
+        has_bare_cr: false,
     };
 
     /// Looks at a member. An error of reading takes the place of its text.
@@ -67,7 +70,7 @@ impl Preview {
         let mut preview = Self {
             is_wanted: is_data || member.origin.is_chosen(),
             is_data,
-            resembles: false,
+            ..Self::NO_OBJECTS
         };
         // Such as `pods.txt` and `dump.zst`, which may have had objects whatever is left of them.
         let path = member.name;
@@ -89,6 +92,7 @@ impl Preview {
         let start = text.buffered();
         let has = |word: &str| memmem::find(start, word.as_bytes()).is_some();
         preview.resembles = has("apiVersion") || has("items") && has("metadata");
+        preview.has_bare_cr = preview.resembles && disguise::has_bare_cr(start);
         if !preview.resembles && is_node_diagnostics(path) {
             return Self::NO_OBJECTS;
         }

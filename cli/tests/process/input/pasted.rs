@@ -142,6 +142,24 @@ fn a_change_of_every_line_is_named_with_a_filter_that_undoes_it() {
 }
 
 #[test]
+fn bare_carriage_returns_are_named_where_they_keep_a_text_from_being_read() {
+    let want = leaks();
+    let commented = format!("# A cluster\n{}", dump("YAML list"));
+    for text in [dump("YAML documents"), commented] {
+        let text = text.replace('\n', "\r");
+        let (leaks, error) = check(&text);
+        assert!(leaks.is_empty() && error.contains("(CR)"), "{error}");
+        let filter = error.split('`').nth(1).expect("a command");
+        assert_eq!(check_through(filter, &text).0, want);
+    }
+    let (_, notes) = check("apiVersion: v1\rkind: Node\rmetadata:\r  name: a\r");
+    assert!(notes.contains("(CR)"), "{notes}");
+    for syntax in ["YAML list", "JSON list"] {
+        assert_eq!(check(&dump(syntax).replace('\n', "\r")).0, want, "{syntax}");
+    }
+}
+
+#[test]
 fn objects_in_the_wrapping_of_another_program_are_refused_by_name() {
     let pod = objects().pop().expect("a pod");
     for (value, cause) in [

@@ -8,6 +8,12 @@ pub(super) const NO_BREAK_SPACE: char = '\u{a0}';
 pub(super) const NO_BREAK_SPACES: &str = "the text is indented with no-break spaces, as after \
     copying from a web page or a chat: pass it through `perl -pe 's/\\xc2\\xa0/ /g'`";
 
+/// What to do about [`has_bare_cr`]. Some such texts can be read, so it only explains a failure.
+pub(crate) const CONVERT_BARE_CR: &str = "Pass the text through `tr '\\r' '\\n'`";
+
+/// What is wrong with a text for which [`has_bare_cr`] holds.
+pub(crate) const BARE_CR: &str = "its lines end in a bare carriage return (CR)";
+
 const COLOURS: &str = "the text has the colour codes of a terminal: pass it through \
     `perl -pe 's/\\e\\[[0-9;]*[mK]//g'`";
 
@@ -32,6 +38,12 @@ pub(crate) fn recognise(start: &[u8]) -> Option<String> {
     let mut indentations = [first].into_iter().chain(lines).map(indentation);
     let first_indented = indentations.find(|blanks| blanks.chars().count() > 1)?;
     (first_indented.contains(NO_BREAK_SPACE)).then(|| NO_BREAK_SPACES.into())
+}
+
+/// Returns whether the lines at the start of a text end in CR without LF.
+pub(crate) fn has_bare_cr(start: &[u8]) -> bool {
+    let start = start.trim_ascii();
+    !start.contains(&b'\n') && start.contains(&b'\r')
 }
 
 fn indentation(line: &str) -> &str {

@@ -117,10 +117,18 @@ fn pasted_wrongly(text: &str) -> Option<InputError> {
         text if text.starts_with(NO_BREAK_SPACE) => Some(NO_BREAK_SPACES),
         _ if is_json(text.trim_start()) => None,
         text if text.starts_with('\t') => Some("this line is indented with a tab: use spaces"),
+        text if has_no_break_space_after_key(text) => {
+            Some("a no-break space follows the key: replace it with a space")
+        }
         _ => None,
     };
     let mut lines = text.lines().zip(1..);
     lines.find_map(|(line, number)| Some(InputError::syntax(number, mistake(line)?)))
+}
+
+fn has_no_break_space_after_key(line: &str) -> bool {
+    line.split_once(':')
+        .is_some_and(|(key, value)| !key.contains('#') && value.starts_with(NO_BREAK_SPACE))
 }
 
 fn yaml_documents(text: &str) -> Result<Vec<Value>, InputError> {

@@ -7,10 +7,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::losses::TextState;
 use super::outline::Outline;
 use crate::bundle::is_backup_of_pod;
 use crate::collection::Collection;
 use crate::error::DumpError;
+use crate::input::disguise::{BARE_CR, CONVERT_BARE_CR};
 use crate::input::piece::List;
 use crate::mark::{Mark, tracked};
 
@@ -78,7 +80,8 @@ impl Coverage {
     }
 
     /// Ends the current input.
-    pub fn end(&mut self, name: &str, outline: Outline) -> Result<(), DumpError> {
+    pub fn end(&mut self, text: &TextState, outline: Outline) -> Result<(), DumpError> {
+        let name = &text.name;
         let mut contents = std::mem::take(&mut self.current);
         self.is_backup |= is_backup_of_pod(name);
         if let Some(cut) = outline.cut {
@@ -99,6 +102,7 @@ impl Coverage {
                     );
                     (why, "If the file is complete, replace that line with `---`")
                 }
+                None if text.preview.has_bare_cr => (format!("{name}: {BARE_CR}"), CONVERT_BARE_CR),
                 None => (
                     format!("{name} ends in the middle of a line or object and may be truncated"),
                     "If the file is complete, add `---` as its last line",
@@ -159,7 +163,8 @@ impl Coverage {
         self.shortfalls.push(Shortfall {
             kinds: fewer,
             why: format!("{name} has fewer objects than when it was written"),
-            remedy: "Use the original file",
+            remedy: "Use the original file. If you removed pods or nodes on purpose, add \
+                     `--complete Pod` or `--complete Node`",
             certain: false,
         });
         self.shortfalls.push(Shortfall {

@@ -21,6 +21,7 @@ use super::coverage::Shortfall;
 use super::outline::Outline;
 use crate::bundle::{KubectlError, Preview, kind_of_file, kinds_of_path, path_names};
 use crate::error::DumpError;
+use crate::input::disguise::{BARE_CR, CONVERT_BARE_CR};
 use crate::input::error::{InputError, InputErrorKind};
 use crate::input::packing::Origin;
 use crate::mark::{KINDS, tracked};
@@ -34,7 +35,7 @@ type Kinds = BTreeSet<&'static str>;
 pub(super) struct TextState {
     pub name: String,
     origin: Origin,
-    preview: Preview,
+    pub preview: Preview,
     /// Kinds of its objects.
     kinds: BTreeSet<String>,
     /// The error to report: the first one, unless that is only the effect of a later one.
@@ -92,7 +93,18 @@ impl TextState {
 
     fn dump_error(&self) -> Option<DumpError> {
         let error = self.error.as_ref()?;
+        // An error without a line concerns the reading, and not the text.
+        if error.line > 0
+            && let Some(cause) = self.line_end_error()
+        {
+            return Some(cause);
+        }
         Some(DumpError::new(error.location(&self.name), &error.message))
+    }
+
+    fn line_end_error(&self) -> Option<DumpError> {
+        let error = || DumpError::new(&self.name, format!("{BARE_CR}. {CONVERT_BARE_CR}"));
+        self.preview.has_bare_cr.then(error)
     }
 
     /// Returns the kinds of which the text may have had further objects.
@@ -193,12 +205,19 @@ impl Losses {
                 }
             }
             None => {
-                self.skip(&text.name);
+                if text.preview.has_bare_cr {
+                    self.skip(&format!("{} because {BARE_CR}", text.name));
+                } else {
+                    self.skip(&text.name);
+                }
                 if !expected.is_subset(&self.lost) {
                     self.lose(expected, format!("{} has no Kubernetes objects", text.name));
                 }
                 if text.origin.is_chosen() && self.refusal.is_none() {
-                    self.refusal = errors.next().or(text.dump_error());
+                    self.refusal = errors
+                        .next()
+                        .or(text.dump_error())
+                        .or(text.line_end_error());
                 }
             }
         }

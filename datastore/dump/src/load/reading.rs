@@ -197,6 +197,6 @@ impl Reading<'_, '_> {
         if self.losses.end(&mut text.state, &text.outline)? {
             self.loader.partly_read.insert(text.key);
         }
-        self.loader.coverage.end(&text.state.name, text.outline)
+        self.loader.coverage.end(&text.state, text.outline)
     }
 }
