@@ -245,6 +245,12 @@ fn run_on_cluster(run: &RunArgs, mut setup: Setup) -> anyhow::Result<()> {
     }
     lasting_runtime()?.block_on(async {
         let connection = Connection::new(access(&run.cluster)).await?;
+        tracing::info!(
+            target: LOG_TARGET,
+            mode = %setup.config.mode.as_str(),
+            server = %connection.endpoint().url,
+            "starting"
+        );
         let start = || TenancyLog::start(std::io::stderr(), setup.config.log_json);
         let started = setup.config.log_tenancies.then(start).transpose()?;
         let (tenancy_log, writer) = started.unzip();
@@ -263,8 +269,9 @@ fn complete_lease_namespace(lease: &mut LeaseSettings, identity: &Identity) -> a
     }
     anyhow::ensure!(
         !lease.namespace.is_empty(),
-        "leaderElection.leaseNamespace: must be set if the environment variable POD_NAMESPACE is not set; \
-         to run a single replica without a Lease, use --leader-elect=false"
+        "leaderElection.leaseNamespace: must be set if the environment variable POD_NAMESPACE is not set. \
+         The operator releases addresses by default. To only watch the cluster, without a Lease, \
+         use --mode audit --leader-elect=false"
     );
     Ok(())
 }
