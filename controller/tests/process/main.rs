@@ -11,6 +11,7 @@ mod disruptions;
 mod dump;
 mod events;
 mod exposure;
+mod first_steps;
 mod image;
 mod interrupted;
 mod live;
