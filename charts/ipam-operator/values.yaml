@@ -46,9 +46,7 @@ image:
   pullPolicy: IfNotPresent
 
 # -- Contents of the operator's [configuration file](../../docs/reference/configuration.md). If
-# `mode` is unset or empty, the operator runs in audit mode and only reports leaked addresses. The
-# exception is an [upgrade from the first version](../../docs/upgrading.md) with `mode` unset, which
-# keeps the previous mode.
+# `mode` is unset or empty, the operator runs in audit mode and only reports leaked addresses.
 config:
   # mode: audit
   log:
