@@ -30,6 +30,7 @@ config:
 # prometheusRule:
 #   enabled: true
 #   additionalLabels: {release: kube-prometheus-stack}
+#   ## Only for a chart from a clone: replace this with the URL in your repository.
 #   runbookUrl: https://github.com/OWNER/REPOSITORY/blob/main/docs/runbooks.md
 # grafanaDashboard:
 #   enabled: true

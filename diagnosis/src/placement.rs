@@ -17,7 +17,7 @@ use ipnet::IpNet;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::naming::Unusable;
+use crate::naming::{NamedBy, Unusable};
 use crate::need::Need;
 
 /// Both families, in the order of all arrays with an entry for each.
@@ -251,7 +251,16 @@ impl Placement {
             return Placed::default();
         }
         if let Some(Unusable { entry, why }) = need.mistake() {
-            let why = format!("an annotation specifies pool {entry}, which {why}");
+            let is_of_config = need
+                .naming
+                .as_ref()
+                .is_some_and(|naming| naming.by == NamedBy::CniConfig);
+            let source = if is_of_config {
+                "calico-config"
+            } else {
+                "an annotation"
+            };
+            let why = format!("{source} specifies pool {entry}, which {why}");
             let shortfall = Shortfall::new(host, Use::Workload, need.family, n, why);
             self.shortfalls.push(shortfall);
             return Placed::default();

@@ -261,7 +261,9 @@ impl<'a> Successors<'a> {
     fn is_running(&self, pod: PodId) -> bool {
         let has_address = self.facts.pod(pod).is_some_and(|pod| !pod.ips.is_empty());
         let is_terminating = self.groups.get(&pod).is_some_and(|group| group.is_deleted);
-        has_address && !is_terminating && !self.is_on_unready_node(pod)
+        let node = self.facts.node_of(pod);
+        let has_node = node.is_some_and(|node| self.facts.cache.node_facts(node).is_some());
+        has_address && has_node && !is_terminating && !self.is_on_unready_node(pod)
     }
 
     /// Returns the addresses that the successors of all these pods together do not get. One takes a
@@ -282,16 +284,16 @@ impl<'a> Successors<'a> {
             for tight in self.needs(pod).into_iter().flatten() {
                 let is_plain = named[index_of(tight.need.family)].is_empty();
                 let is_lacking = has_no_room(pod) && tight.is_short_of(1);
-                if is_lacking || is_plain && !self.returns_address(pod, &tight.room.pools) {
-                    *counts.entry((tight.node, tight.need)).or_default() += 1;
+                let takes_more = !self.returns_address(pod, &tight.room.pools);
+                if is_lacking || is_plain && takes_more {
+                    *counts.entry((tight.node, tight.need)).or_default() += usize::from(takes_more);
                 }
             }
         }
         let mut placement = Placement::new(self.trial.copy(), Default::default(), self.trial.now());
         for ((node, need), count) in counts {
-            if let Some(host) = Host::from_node(facts.cache, node) {
-                placement.pods(&host, &[need], count);
-            }
+            // Pods that return their addresses need one between them.
+            placement.pods(&Host::of(facts.cache, node), &[need], count.max(1));
         }
         placement.shortfalls
     }

@@ -115,3 +115,14 @@ fn a_rollout_waits_until_another_zone_has_the_addresses_that_the_plan_names() {
     printed(&tight, DRAIN).worded(&wording);
     assert_missing(&tight.pool("new-b-2", "10.4.0.0/31").spec(in_zone), &[]);
 }
+
+#[test]
+fn replicas_in_a_full_pool_lack_one_address_unless_their_node_is_deleted() {
+    let pools = draining(1)
+        .spec(json!({"nodeSelector": "has(zone)"}))
+        .change("Node", json!({"metadata": {"labels": {"zone": "a"}}}))
+        .pool("full", "10.2.0.0/29");
+    let without_node = with_replicas(pools, "10.2.0", "b", 8);
+    assert_missing(&without_node, &[]);
+    assert_missing(&without_node.node("b"), &["b IPv4 1"]);
+}

@@ -86,11 +86,15 @@ impl Plan<'_> {
             .blocks()
             .filter(|(_, block)| overlap(block.cidr, cidr))
             .partition(|(_, block)| block.owner == BlockOwner::Virtual);
-        steps.push(Stage::from_steps(
-            &prefer_calicoctl(&self.pool.name, of_balancers.len()),
-            &deletion,
-            &blocks_left_behind(of_nodes.len()),
-        ));
+        steps.push(if of_balancers.is_empty() {
+            Stage::from_steps("", &deletion, &blocks_left_behind(of_nodes.len()))
+        } else {
+            Stage::from_steps(
+                &prefer_calicoctl(&self.pool.name, of_balancers.len()),
+                &deletion,
+                "",
+            )
+        });
         steps
     }
 
@@ -187,14 +191,11 @@ impl Plan<'_> {
     }
 }
 
-/// Returns a sentence about the blocks of load balancers, if a pool has any.
+/// Returns the advice for a pool with blocks of load balancers. calicoctl releases all blocks.
 fn prefer_calicoctl(pool: &str, blocks: usize) -> String {
-    if blocks == 0 {
-        return String::new();
-    }
     format!(
-        "Use `calicoctl delete ippool {}` instead of the following command, because kubectl leaves \
-         {} that the operator never releases.",
+        "Use `calicoctl delete ippool {}` instead of the following command, with the same \
+         kubeconfig and context. kubectl leaves {} that the operator never releases.",
         quoted(pool),
         quantity(
             blocks,

@@ -129,8 +129,13 @@ impl Plan<'_> {
             Affected::of(missing.keys()).phrase(3),
             family.number()
         );
-        if Naming::of_cni_config(&self.input.facts, family).is_some() {
-            text += ". As long as calico-config lists pools, it must also list the new pool";
+        let facts = &self.input.facts;
+        if facts.config.is_some_and(|config| config.strict_affinity) {
+            text += " that has a block for each node";
+        }
+        if Naming::of_cni_config(facts, family).is_some() {
+            text += ". Correcting the list in calico-config may be enough, because new pods use \
+                only the listed pools, all of which must be enabled";
         }
         Some(Step::see(text, runbooks::ADD_POOL))
     }
