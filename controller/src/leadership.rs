@@ -316,7 +316,14 @@ impl Candidate {
     async fn read(&mut self, sent: Duration) {
         let api = self.api();
         let name = self.name.clone();
-        let Some(object) = self.send_request("read", sent, api.get_opt(&name)).await else {
+        // `get_opt` would also take the 404 of a proxy for a deleted Lease.
+        let request = async {
+            match api.get(&name).await {
+                Err(kube::Error::Api(status)) if status.reason == "NotFound" => Ok(None),
+                result => result.map(Some),
+            }
+        };
+        let Some(object) = self.send_request("read", sent, request).await else {
             return;
         };
         let read = object.as_ref().map(record);

@@ -26,6 +26,8 @@ enum Mode {
     Refuse(u16),
     /// Answers writes with this status, and serves reads.
     RefuseWrites(u16),
+    /// Answers with a plain 404, as a proxy without a backend does.
+    Unrouted,
 }
 
 #[derive(Default)]
@@ -117,6 +119,7 @@ async fn serve(
         return future::pending().await;
     }
     let answer = match mode {
+        Mode::Unrouted => return (StatusCode::NOT_FOUND, "no route").into_response(),
         Mode::RefuseWrites(code) if method != Method::GET => {
             Err(StatusCode::from_u16(code).expect("a status"))
         }
@@ -328,6 +331,7 @@ async fn leadership_ends_in_time_if_the_server_stops_responding() {
         (Mode::Silent, "no response within"),
         (Mode::Truncate, "no response within"),
         (Mode::Refuse(403), "403"),
+        (Mode::Unrouted, "404"),
     ] {
         let log = Log::default();
         let _guard = log.install();

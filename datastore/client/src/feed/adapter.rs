@@ -64,10 +64,10 @@ pub(super) fn steps(
     };
     // The names are not used, because the layers know the path of their kind.
     let resource = ApiResource::from_gvk(&GroupVersionKind::gvk("", "v1", "Placeholder"));
-    let api = Api::<DynamicObject>::all_with(client(stack, queue.clone()), &resource);
+    let api = Api::<DynamicObject>::all_with(client(stack, queue.clone(), seconds), &resource);
     // The default is a consistent list, and then a watch. The streaming mode would accept outdated
-    // objects.
-    let config = Config::default().timeout(seconds);
+    // objects. The timeout 0 turns off the watcher's own deadlines, which report no failure.
+    let config = Config::default().timeout(0);
     let steps = watcher(api, config).map(move |event| match event {
         Ok(watcher::Event::Init) => Ok(Step::Listing),
         Ok(watcher::Event::InitDone) => Ok(Step::Complete),
@@ -93,23 +93,22 @@ fn failure(error: &watcher::Error) -> Failure {
 }
 
 /// Returns a client whose requests are answered by the layers.
-fn client(stack: Stack, queue: Queue) -> Client {
+fn client(stack: Stack, queue: Queue, seconds: u32) -> Client {
     let service = service_fn(move |request: Request<Body>| {
-        let call = parse_call(request.uri().query().unwrap_or_default());
+        let call = parse_call(request.uri().query().unwrap_or_default(), seconds);
         answer(stack.clone(), queue.clone(), call)
     });
     Client::new(service, "default")
 }
 
-fn parse_call(query: &str) -> Call {
+fn parse_call(query: &str, seconds: u32) -> Call {
     let parameter = |name: &str| {
         let mut pairs = query.split('&').filter_map(|pair| pair.split_once('='));
         let (_, value) = pairs.find(|(key, _)| *key == name)?;
         Some(percent_encoding::percent_decode_str(value).decode_utf8_lossy())
     };
-    let seconds = parameter("timeoutSeconds").and_then(|seconds| seconds.parse().ok());
-    match parameter("resourceVersion").zip(seconds) {
-        Some((revision, seconds)) => Call::Watch {
+    match parameter("watch").and(parameter("resourceVersion")) {
+        Some(revision) => Call::Watch {
             revision: revision.into(),
             seconds,
         },

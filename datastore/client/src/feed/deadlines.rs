@@ -19,7 +19,7 @@ use tower::ServiceExt as _;
 use super::layers::{Call, Cause, Context, Failure, Reply, Signal, Stack};
 use crate::watch::Event;
 
-/// Time for which the end of a watch may be late. The watcher of kube-runtime waits 5 s.
+/// Time for which the end of a watch may be late.
 pub(super) const LATE: Duration = Duration::from_secs(4);
 /// Duration of a watch after a failure, so that a quiet kind soon shows that it works again.
 const TRIAL_SECONDS: u32 = 1;

@@ -420,6 +420,19 @@ async fn watches_without_a_response_or_an_end_count_as_silence() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn slow_revision_check_does_not_shorten_the_deadline_of_a_watch() {
+    let (mut lab, watch) = Lab::synced().await;
+    pass(seconds(30)).await;
+    drop(watch);
+    let check = lab.asked(REVISION).await;
+    pass(seconds(20)).await;
+    check.page("999", "", &[]).await;
+    let unanswered = lab.resumed(10).await;
+    let next = lab.server.request().await;
+    between("a deadline and a pause", unanswered.at, next.at, 30, 32);
+}
+
+#[tokio::test(start_paused = true)]
 async fn watches_that_end_early_count_as_silence_and_are_paced() {
     let times = falls_silent(|request| {
         drop(request.begin(200, &[]));
