@@ -144,19 +144,24 @@ fn a_change_of_every_line_is_named_with_a_filter_that_undoes_it() {
 #[test]
 fn bare_carriage_returns_are_named_where_they_keep_a_text_from_being_read() {
     let want = leaks();
-    let commented = format!("# A cluster\n{}", dump("YAML list"));
-    for text in [dump("YAML documents"), commented] {
-        let text = text.replace('\n', "\r");
+    let with_cr = |syntax| dump(syntax).replace('\n', "\r");
+    let list = with_cr("YAML list");
+    for text in [
+        with_cr("YAML documents"),
+        format!("# A\r{list}"),
+        format!("# A\n{list}"),
+        list,
+    ] {
         let (leaks, error) = check(&text);
-        assert!(leaks.is_empty() && error.contains("(CR)"), "{error}");
+        assert!(
+            leaks.is_empty() && error.contains("carriage return"),
+            "{error}"
+        );
+        assert!(!error.contains("truncated"), "{error}");
         let filter = error.split('`').nth(1).expect("a command");
         assert_eq!(check_through(filter, &text).0, want);
     }
-    let (_, notes) = check("apiVersion: v1\rkind: Node\rmetadata:\r  name: a\r");
-    assert!(notes.contains("(CR)"), "{notes}");
-    for syntax in ["YAML list", "JSON list"] {
-        assert_eq!(check(&dump(syntax).replace('\n', "\r")).0, want, "{syntax}");
-    }
+    assert_eq!(check(&with_cr("JSON list")).0, want);
 }
 
 #[test]

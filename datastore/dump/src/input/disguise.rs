@@ -12,7 +12,7 @@ pub(super) const NO_BREAK_SPACES: &str = "the text is indented with no-break spa
 pub(crate) const CONVERT_BARE_CR: &str = "Pass the text through `tr '\\r' '\\n'`";
 
 /// What is wrong with a text for which [`has_bare_cr`] holds.
-pub(crate) const BARE_CR: &str = "its lines end in a bare carriage return (CR)";
+pub(crate) const BARE_CR: &str = "its lines end in a bare carriage return";
 
 const COLOURS: &str = "the text has the colour codes of a terminal: pass it through \
     `perl -pe 's/\\e\\[[0-9;]*[mK]//g'`";
@@ -40,10 +40,11 @@ pub(crate) fn recognise(start: &[u8]) -> Option<String> {
     (first_indented.contains(NO_BREAK_SPACE)).then(|| NO_BREAK_SPACES.into())
 }
 
-/// Returns whether the lines at the start of a text end in CR without LF.
+/// Returns whether most lines at the start of a text end in CR without LF.
 pub(crate) fn has_bare_cr(start: &[u8]) -> bool {
     let start = start.trim_ascii();
-    !start.contains(&b'\n') && start.contains(&b'\r')
+    let count = |byte| memchr::memchr_iter(byte, start).count();
+    count(b'\r') > 2 * count(b'\n')
 }
 
 fn indentation(line: &str) -> &str {

@@ -160,13 +160,19 @@ impl Coverage {
                 Some(_) => self.marked.insert(kind),
             };
         }
-        self.shortfalls.push(Shortfall {
-            kinds: fewer,
-            why: format!("{name} has fewer objects than when it was written"),
-            remedy: "Use the original file. If you removed pods or nodes on purpose, add \
-                     `--complete Pod` or `--complete Node`",
-            certain: false,
-        });
+        let (owners, others) = fewer
+            .iter()
+            .partition(|kind| matches!(**kind, "Pod" | "Node"));
+        let of_owners = "Use the original file. If you removed pods or nodes on purpose, add \
+            `--complete Pod` or `--complete Node`";
+        for (kinds, remedy) in [(owners, of_owners), (others, "Use the original file")] {
+            self.shortfalls.push(Shortfall {
+                kinds,
+                why: format!("{name} has fewer objects than when it was written"),
+                remedy,
+                certain: false,
+            });
+        }
         self.shortfalls.push(Shortfall {
             kinds: partial,
             why: format!("{name} was saved from a partial dump"),

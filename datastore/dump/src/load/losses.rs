@@ -93,13 +93,11 @@ impl TextState {
 
     fn dump_error(&self) -> Option<DumpError> {
         let error = self.error.as_ref()?;
-        // An error without a line concerns the reading, and not the text.
-        if error.line > 0
-            && let Some(cause) = self.line_end_error()
-        {
-            return Some(cause);
+        let mut why = error.message.clone();
+        if self.preview.has_bare_cr {
+            why = format!("{BARE_CR}. {CONVERT_BARE_CR}. Without that, reading fails: {why}");
         }
-        Some(DumpError::new(error.location(&self.name), &error.message))
+        Some(DumpError::new(error.location(&self.name), why))
     }
 
     fn line_end_error(&self) -> Option<DumpError> {
@@ -206,7 +204,7 @@ impl Losses {
             }
             None => {
                 if text.preview.has_bare_cr {
-                    self.skip(&format!("{} because {BARE_CR}", text.name));
+                    self.skip(&format!("{} ({BARE_CR})", text.name));
                 } else {
                     self.skip(&text.name);
                 }
