@@ -242,10 +242,13 @@ fn request_bodies_are_not_read() {
 #[test]
 fn tls_1_1_is_refused() {
     let folder = tempfile::tempdir().expect("a folder");
-    let pair = rcgen::generate_simple_self_signed(["localhost".to_owned()]).expect("a certificate");
+    // The client accepts only this algorithm.
+    let pair = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key");
+    let names = rcgen::CertificateParams::new(["localhost".to_owned()]).expect("a name");
+    let signed = names.self_signed(&pair).expect("a certificate");
     let [cert, key] = ["cert.pem", "key.pem"].map(|name| folder.path().join(name));
-    std::fs::write(&cert, pair.cert.pem()).expect("written");
-    std::fs::write(&key, pair.signing_key.serialize_pem()).expect("written");
+    std::fs::write(&cert, signed.pem()).expect("written");
+    std::fs::write(&key, pair.serialize_pem()).expect("written");
     let certificate = Certificate::new((cert, key));
     let (_server, address) = server(healthy(), Some(certificate), limits());
     // The first byte of the response is the type of its record.

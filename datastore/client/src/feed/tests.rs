@@ -424,6 +424,9 @@ async fn slow_revision_check_does_not_shorten_the_deadline_of_a_watch() {
     let (mut lab, watch) = Lab::synced().await;
     pass(seconds(30)).await;
     drop(watch);
+    for _ in 0..5 {
+        lab.quiet_watch(30).await;
+    }
     let check = lab.asked(REVISION).await;
     pass(seconds(20)).await;
     check.page("999", "", &[]).await;
