@@ -10,6 +10,7 @@ mod probe;
 mod record;
 #[path = "../../../tests/compat/rust.rs"]
 mod rust;
+mod sharing;
 mod supersede;
 mod tenancies;
 
@@ -46,7 +47,7 @@ enum Reason {
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Exception {
-    release: String,
+    releases: Vec<String>,
     reason: Reason,
     probe: String,
     #[serde(default)]
@@ -101,31 +102,49 @@ fn complaints(lost: &[&str], excepted: &[&str]) -> Vec<String> {
 /// The results of probes by their [inputs](Programs::inputs). Most releases record the same probes.
 type Observed = BTreeMap<Vec<PathBuf>, (Facts, String)>;
 
-/// Repeats the probes of a surface, and returns a report that is empty if all is well.
+/// Repeats the probes of the releases of a [group](sharing::groups), each with its own files, and
+/// returns a report that is empty if all is well.
 async fn compare(
-    programs: &Programs,
-    release: &str,
+    programs: &mut Programs,
+    group: &[String],
     surface: &str,
     observed: &mut Observed,
 ) -> String {
-    let (surface, exceptions) = (read(folder(release).join(surface)), exceptions());
+    let exceptions = exceptions();
+    let texts: Vec<String> = group
+        .iter()
+        .map(|release| read(folder(release).join(surface)))
+        .collect();
+    let mut recorded = BTreeMap::<_, Vec<_>>::new();
+    let mut orders = Vec::new();
+    for (release, text) in group.iter().zip(&texts) {
+        let mut order = Vec::new();
+        for (probe, facts) in probes(text) {
+            recorded.entry(probe).or_default().push((release, facts));
+            order.push(probe);
+        }
+        orders.push(order);
+    }
     let mut report = String::new();
-    for (probe, mut lost) in probes(&surface) {
-        let (facts, error) = &*match observed.entry(programs.inputs(probe)) {
-            Entry::Occupied(known) => known.into_mut(),
-            Entry::Vacant(new) => new.insert(programs.observe(probe).await),
-        };
-        lost.retain(|fact| !facts.has(fact) && !programs.accepts_hidden(probe, fact));
-        let excepted: Vec<&str> = exceptions
-            .iter()
-            .filter(|e| e.release == release && e.probe == probe)
-            .flat_map(|e| e.facts.iter().map(String::as_str))
-            .collect();
-        let complaints = complaints(&lost, &excepted);
-        if !complaints.is_empty() {
-            let _ = writeln!(report, "release {release}, {probe}");
-            for line in complaints.iter().chain([error]).filter(|l| !l.is_empty()) {
-                let _ = writeln!(report, "    {line}");
+    for probe in sharing::in_order(orders) {
+        for (release, mut lost) in recorded.remove(probe).expect("recorded") {
+            programs.use_files_of(folder(release));
+            let (facts, error) = &*match observed.entry(programs.inputs(probe)) {
+                Entry::Occupied(known) => known.into_mut(),
+                Entry::Vacant(new) => new.insert(programs.observe(probe).await),
+            };
+            lost.retain(|fact| !facts.has(fact) && !programs.accepts_hidden(probe, fact));
+            let excepted: Vec<&str> = exceptions
+                .iter()
+                .filter(|e| e.releases.contains(release) && e.probe == probe)
+                .flat_map(|e| e.facts.iter().map(String::as_str))
+                .collect();
+            let complaints = complaints(&lost, &excepted);
+            if !complaints.is_empty() {
+                let _ = writeln!(report, "release {release}, {probe}");
+                for line in complaints.iter().chain([error]).filter(|l| !l.is_empty()) {
+                    let _ = writeln!(report, "    {line}");
+                }
             }
         }
     }
@@ -146,28 +165,23 @@ fn current(release: &str) -> Programs {
 async fn programs_offer_what_each_release_offered() {
     let mut report = String::new();
     let mut observed = Observed::new();
-    for release in releases() {
-        report += &compare(
-            &current(&release).on_dump().await,
-            &release,
-            ON_FILES,
-            &mut observed,
-        )
-        .await;
+    for group in sharing::groups() {
+        let mut programs = current(&group[0]).on_dump().await;
+        report += &compare(&mut programs, &group, ON_FILES, &mut observed).await;
     }
     assert!(report.is_empty(), "{ADVICE}\n\n{report}");
 }
 
-/// The operator takes over the Lease that the release has left, and `ipamctl` reads its report.
+/// The operator takes over each form of the Lease, and `ipamctl` reads each release's report.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs tests/tools"]
 async fn programs_succeed_each_release_on_an_api_server() {
     let mut report = String::new();
     let mut observed = Observed::new();
-    for release in releases() {
-        let programs = current(&release).on_cluster("successor-0").await;
-        report += &compare(&programs, &release, ON_CLUSTER, &mut observed).await;
-        if release == "251a9ad" {
+    for group in sharing::groups() {
+        let mut programs = current(&group[0]).on_cluster("successor-0").await;
+        report += &compare(&mut programs, &group, ON_CLUSTER, &mut observed).await;
+        if group == ["251a9ad"] {
             let run = rust::release_251a9ad::program::on_cluster(programs.kubeconfig());
             run.await.expect("the program reads the cluster");
         }
@@ -190,20 +204,26 @@ fn every_exception_is_used_and_on_the_upgrade_page() {
             pages[0]
         );
         let allowed = match e.reason {
-            Reason::CorrectedResult => true,
-            Reason::RustSignature => e.release == "251a9ad" && e.facts.is_empty(),
-            Reason::HolderIdentity => e.release == "251a9ad" && e.probe == "holder LEASE",
+            Reason::CorrectedResult => !e.releases.is_empty(),
+            Reason::RustSignature => e.releases == ["251a9ad"] && e.facts.is_empty(),
+            Reason::HolderIdentity => e.releases == ["251a9ad"] && e.probe == "holder LEASE",
             Reason::AuditMessage => {
-                e.release == "251a9ad" && e.facts.iter().all(|f| f.contains(": message = "))
+                e.releases == ["251a9ad"] && e.facts.iter().all(|f| f.contains(": message = "))
             }
         };
         assert!(allowed, "the reason does not cover this exception: {e:?}");
-        if e.reason != Reason::RustSignature {
+        if e.reason == Reason::RustSignature {
+            continue;
+        }
+        for release in &e.releases {
             let surface = [ON_FILES, ON_CLUSTER]
-                .map(|s| read(folder(&e.release).join(s)))
+                .map(|s| read(folder(release).join(s)))
                 .concat();
             let used = !e.facts.is_empty() && surface.lines().any(|line| line == e.probe);
-            assert!(used, "remove from tests/compat/exceptions.yaml: {e:?}");
+            assert!(
+                used,
+                "remove {release} from tests/compat/exceptions.yaml: {e:?}"
+            );
         }
     }
     for release in releases() {
@@ -224,7 +244,7 @@ fn every_exception_is_used_and_on_the_upgrade_page() {
             .filter_map(|m| m.split(':').next());
         let listed = exceptions
             .iter()
-            .filter(|e| e.release == release && e.reason == Reason::RustSignature);
+            .filter(|e| e.releases.contains(&release) && e.reason == Reason::RustSignature);
         assert_eq!(
             marked.collect::<BTreeSet<_>>(),
             listed.map(|e| e.probe.as_str()).collect(),

@@ -11,7 +11,7 @@ use tempfile::NamedTempFile;
 
 use super::facts::Facts;
 use super::probe::Programs;
-use super::{current, folder, read, releases};
+use super::{current, releases, sharing};
 use crate::chart::until;
 
 const ANNOTATION: &str = "ipam-operator/history";
@@ -71,8 +71,7 @@ pub async fn lease_with_history(mut programs: Programs) -> Value {
 fn recorded_leases() -> Vec<(String, Value)> {
     let mut leases = Vec::new();
     for release in releases() {
-        let text = read(folder(&release).join("lease.json"));
-        let lease = serde_json::from_str(&text).expect("JSON");
+        let lease = sharing::lease(&release);
         let is_older = ["251a9ad", "0d8f45f"].contains(&release.as_str());
         assert_eq!(history(&lease).is_null(), is_older, "{release}");
         if !is_older {
@@ -133,7 +132,10 @@ fn every_value_of_a_released_history_is_read() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs tests/tools"]
 async fn successor_continues_a_released_history() {
-    for (release, mut lease) in recorded_leases() {
+    let groups = sharing::groups();
+    let mut leases = recorded_leases();
+    leases.retain(|(release, _)| groups.iter().any(|group| group[0] == *release));
+    for (release, mut lease) in leases {
         let before = moved_to_the_present(&lease);
         lease["metadata"]["annotations"][ANNOTATION] = before.to_string().into();
         let mut programs = current(&release);

@@ -56,6 +56,11 @@ impl Programs {
         }
     }
 
+    /// Gives the following probes the files of another release. The operator and its cluster stay.
+    pub fn use_files_of(&mut self, release: PathBuf) {
+        self.release = release;
+    }
+
     /// Starts an operator on the release's dump.
     pub async fn on_dump(mut self) -> Self {
         self.start("--mode audit --load cluster.yaml NOW").await;
@@ -270,7 +275,7 @@ impl Programs {
     /// Returns what determines the result of a probe: its words, and the files that it may read.
     /// Releases share their equal files through links.
     pub fn inputs(&self, probe: &str) -> Vec<PathBuf> {
-        // On a cluster, any other probe may depend on the Lease that the release has left.
+        // On a cluster, any other probe may depend on the Lease with which it has started.
         const SHARED: [&str; 6] = ["show", "stuck", "room", "top", "adopt", "configure"];
         let words = probe.split([' ', '=', ',']);
         let is_own = self.cluster.is_some() && !words.clone().any(|word| SHARED.contains(&word));
@@ -281,9 +286,16 @@ impl Programs {
                 .unwrap_or(PathBuf::from(word))
         };
         words
+            .map(|word| {
+                if word == "REPORT" {
+                    "report.json"
+                } else {
+                    word
+                }
+            })
             .chain(["cluster.yaml", "variables.txt"])
-            .chain(is_own.then_some("."))
             .map(resolve)
+            .chain(is_own.then(|| self.scratch.path().into()))
             .collect()
     }
 
