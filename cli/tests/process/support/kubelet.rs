@@ -61,7 +61,6 @@ pub async fn start_with(
 /// for errors. The first message of a channel contains the port.
 async fn forward(stream: TlsStream<TcpStream>, answer: impl Fn(&str, &str) -> Option<String>) {
     let mut pod = String::new();
-    #[expect(clippy::result_large_err, reason = "the crate defines the type")]
     let accept = |request: &Request, mut response: Response| -> Result<Response, ErrorResponse> {
         let name = request.uri().path().strip_prefix("/portForward/");
         pod = name.expect("a port-forward").into();
