@@ -14,7 +14,7 @@ use super::probe::Programs;
 use super::{current, releases, sharing};
 use crate::chart::until;
 
-const ANNOTATION: &str = "ipam-operator/history";
+pub const ANNOTATION: &str = "ipam-operator/history";
 const PARTS: [&str; 5] = ["released", "engaged", "allowance", "departed", "pools"];
 
 // These are objects of the example cluster.
@@ -28,7 +28,7 @@ const TRACES_OF_A_DEPARTED_NODE: [&str; 2] = [
 const CALICO: &str = "/apis/crd.projectcalico.org/v1";
 
 /// Returns the history in a Lease, or null.
-fn history(lease: &Value) -> Value {
+pub fn history(lease: &Value) -> Value {
     let text = lease["metadata"]["annotations"][ANNOTATION].as_str();
     serde_json::from_str(text.unwrap_or("null")).expect("JSON")
 }
@@ -86,7 +86,7 @@ fn time(value: &Value) -> DateTime<Utc> {
     value.as_str().expect("text").parse().expect("a time")
 }
 
-fn entries(map: &Value) -> impl Iterator<Item = (&String, &Value)> {
+pub fn entries(map: &Value) -> impl Iterator<Item = (&String, &Value)> {
     map.as_object().into_iter().flatten()
 }
 
