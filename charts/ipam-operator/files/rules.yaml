@@ -190,7 +190,7 @@ groups:
       severity: warning
   - alert: IPAMOperatorAbsent
     annotations:
-      description: Prometheus cannot scrape any ipam-operator replica. Running pods are not affected, but the operator cannot release leaked addresses while it is down. Run `kubectl get pods -A -l app.kubernetes.io/name=ipam-operator`. If the pods are running, check the scrape configuration.
+      description: Prometheus cannot scrape any ipam-operator replica. Running pods are not affected, but the operator cannot release leaked addresses while it is down. The other IPAM alerts resolve meanwhile, even if their causes remain. Run `kubectl get pods -A -l app.kubernetes.io/name=ipam-operator`. If the pods are running, check the scrape configuration.
       runbook_url: docs/runbooks.md#ipamoperatorabsent
       summary: ipam-operator{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }} is down or cannot be scraped.
     expr: (group by (cluster) (last_over_time(up{job="ipam-operator", cluster!=""}[24h])) unless on (cluster) up{job="ipam-operator"} == 1) or on () absent(up{job="ipam-operator"} == 1)

@@ -56,6 +56,14 @@ fn an_ended_cooldown_counts_as_free_unless_calico_is_known_to_lack_it() {
 }
 
 #[test]
+fn show_does_not_call_an_assignable_address_unavailable() {
+    let wording = wording!();
+    let cluster = released_at("v3.33.0", LONG_AGO);
+    assert!(is_assignable(&cluster));
+    printed(&cluster, "show --ip 10.0.0.1").worded(&wording);
+}
+
+#[test]
 fn reservations_and_disabled_pools_apply_after_a_cooldown() {
     let reserved = released_at("v3.33.0", LONG_AGO).reserve("10.0.0.0/30");
     assert!(!is_assignable(&reserved));

@@ -96,7 +96,7 @@ fn a_restart_of_the_controller_follows_the_release_of_a_load_balancer_address() 
 fn drain_leaves_the_empty_blocks_of_load_balancers_to_calicoctl() {
     let wording = wording!();
     let calicoctl = "calicoctl delete ippool balancers";
-    let drain = "drain balancers --skip-templates --complete Pod,Service";
+    let drain = "drain balancers --skip-templates --complete Pod";
     let cluster = with_balancers(0, json!({"disabled": true})).service("db", "10.96.0.2");
     let (plan, _) = listed(Some(&cluster), drain);
     assert_eq!(

@@ -8,6 +8,7 @@ use super::outages::{PoolUsers as _, plan};
 use super::{DRAIN, items, printed_plan};
 use crate::support::cluster::{printed, text};
 use crate::support::fixtures::of_pod;
+use crate::support::simulated::listed;
 use crate::support::wording::wording;
 
 /// Adds replicas of `db` in the block `NETWORK.0/29`.
@@ -34,7 +35,7 @@ fn draining(replicas: usize) -> Cluster {
 /// Asserts each shortfall as `NODE FAMILY NUMBER`, and that only a plan without any has the rollout.
 #[track_caller]
 fn assert_missing(cluster: &Cluster, expected: &[&str]) {
-    let plan = plan(cluster);
+    let (plan, _) = listed(Some(cluster), &format!("{DRAIN} --complete Node"));
     let describe = |s: &Value| {
         format!(
             "{} {} {}",
@@ -65,6 +66,9 @@ fn the_list_in_calico_config_counts_without_the_drained_pool() {
     assert_missing(&confined, &["a IPv4 3"]);
     printed_plan(&plan(&confined)).worded(&wording);
     assert_missing(&listing(r#"["old", "new", "large"]"#), &[]);
+    let mistyped = draining(1).strict().calico_config(r#"["nwe"]"#);
+    assert_missing(&mistyped, &["a IPv4 1"]);
+    printed(&mistyped, DRAIN).worded(&wording);
     let with_second = listing(r#"["old", "older", "large"]"#).pool("older", "10.3.0.0/24");
     assert_missing(&with_second.disabled(), &["a IPv4 7"]);
 }
