@@ -575,7 +575,7 @@
     failures:
       - [HandsOutAddressInUse by EnablePool, '[NatExemption, DeletedPool]']
       - [TakesLastRoom by Reserve, PoolOverNodes]
-      - [HandsOutAddressInUse by CreatePool, ReplacedPool, LostBlocks]
+      - [HandsOutAddressInUse by RestorePool, ReplacedPool, LostBlocks]
       - [HandsOutAddressInUse by RestorePool, DeletedPool, LostBlocks]
       - [TakesLastRoom by DisablePool, '[OtherBlockSize]']
   changes:
