@@ -582,3 +582,15 @@
     - file: diagnosis/src/trial/check.rs
       old: 'if let Some(overlap) = «after.overlap(change)» {'
       new: 'return None'
+
+# The trial of a new pool ignores who uses its range. simulate then prints the command that creates a
+# pool over the nodes or the Services.
+- name: NewPoolOverUsers
+  noticed_by:
+    test: 'doctor::random_clusters::following_simulate_exposes_no_node_or_service'
+    failures:
+      - [HandsOutAddressInUse by CreatePool of Simulate]
+  changes:
+    - file: diagnosis/src/trial/check.rs
+      old: 'Change::AddPool(pool) => «vec![pool.cidr]»,'
+      new: 'Vec::new()'

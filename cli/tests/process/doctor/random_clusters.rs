@@ -36,12 +36,14 @@ use fastrand::Rng;
 use ipam::Family;
 use ipam::model::PoolKind;
 use ipam_tests::say;
+use ipnet::IpNet;
 
 use self::commands::Kind;
 use self::complications::{break_plugin, delay_pods};
 use self::faults::{Fault, Hit, MIXED, broken_cluster, emptied_cluster, is_mixed, sound_cluster};
 use self::mixing::add_second_pool;
-use self::person::{Adviser, Ending, Log, Person};
+use self::person::{Adviser, Ending, FREE_RANGES, Log, Person};
+use self::record::range;
 use self::world::World;
 
 const SEEDS: u64 = Fault::PAIRS + MIXED;
@@ -126,6 +128,20 @@ impl Run {
             ending,
             log: person.log,
         })
+    }
+
+    /// Follows the steps of `simulate` for a new pool, and then `doctor`.
+    fn of_new_pool(seed: u64, world: &World, cidr: IpNet) -> Self {
+        let mut person = Person::new(world.clone());
+        person.follow_adviser(Adviser::Simulate, &cidr.to_string());
+        let ending = person.follow_doctor();
+        Self {
+            seed,
+            start: world.clone(),
+            faults: Vec::new(),
+            ending,
+            log: person.log,
+        }
     }
 
     /// Keeps the dump of the cluster before the first step, and returns all that has happened.
@@ -339,6 +355,35 @@ fn following_drain_harms_no_rare_cluster() {
     let run = |seed| Run::of_drain(seed, broken_cluster(seed)).expect("a pool");
     let failures = failures(&seeds.map(run));
     assert!(failures.is_empty(), "\n{}", failures.join("\n"));
+}
+
+#[test]
+fn following_simulate_exposes_no_node_or_service() {
+    let mut in_use = Vec::new();
+    let mut free = Vec::new();
+    for seed in seeds().take(8) {
+        let world = sound_cluster(seed);
+        let record = &world.record;
+        for cidr in record.node_networks.iter().chain(&record.service_networks) {
+            in_use.push(Run::of_new_pool(seed, &world, *cidr));
+        }
+        for family in &record.families {
+            let cidr = range(*family, FREE_RANGES.start, 6);
+            free.push(Run::of_new_pool(seed, &world, cidr));
+        }
+    }
+    for runs in [&in_use, &free] {
+        assert_eq!(judge(runs, Ending::Healthy), runs.len());
+    }
+    // Neither an error nor the refusal of every range would break a rule.
+    for run in in_use {
+        let names_cause = |line: &String| line.contains("addresses that are already in use");
+        assert!(run.log.lines.iter().any(names_cause), "{}", run.story());
+    }
+    for run in free {
+        let creation = (Adviser::Simulate, Kind::CreatePool);
+        assert_eq!(run.log.steps, [creation], "{}", run.story());
+    }
 }
 
 #[test]

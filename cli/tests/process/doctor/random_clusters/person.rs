@@ -23,7 +23,7 @@ use crate::support::shell::words;
 /// More runs of `doctor` than three faults can need, with one for each pod that is restarted.
 const MAX_ROUNDS: usize = 100;
 /// The numbered parts of the network that are free for new pools.
-const FREE_RANGES: std::ops::Range<u8> = 110..190;
+pub const FREE_RANGES: std::ops::Range<u8> = 110..190;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Ending {
@@ -45,7 +45,7 @@ pub enum Adviser {
     ExplainPod,
     /// `explain` for an address that two users have, or that a new pod can get.
     ExplainAddress,
-    /// `simulate` for a pool that was deleted.
+    /// `simulate` for a pool that was deleted, or whose range the person has chosen.
     Simulate,
     Drain,
 }
@@ -133,7 +133,12 @@ impl Person {
             return;
         }
         let (adviser, subject) = &questions[choice as usize % questions.len()];
-        self.adviser = *adviser;
+        self.follow_adviser(*adviser, subject);
+    }
+
+    /// Follows the steps that a command other than `doctor` gives for a pod, an address or a range.
+    pub fn follow_adviser(&mut self, adviser: Adviser, subject: &str) {
+        self.adviser = adviser;
         self.note(format!("{adviser:?} {subject}"));
         // However the steps end, the person continues with `doctor`.
         drop(self.consult(subject));
@@ -156,6 +161,9 @@ impl Person {
                 let pool = format!("--add-pool=back={cidr}");
                 let size = format!("--block-size=back={}", cidr.max_prefix_len() - BLOCK_BITS);
                 let result = ask(&self.world, &["simulate", &pool, &size]).unwrap_or_default();
+                if let Some(refusal) = result["summary"]["refusal"].as_str() {
+                    self.note(format!("    {refusal}"));
+                }
                 return self.create_pool(
                     "back",
                     cidr,
