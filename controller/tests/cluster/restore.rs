@@ -185,7 +185,8 @@ async fn end_pods(cluster: &TestCluster, site: &str) {
 
 async fn until_metrics(cluster: &TestCluster, unallocated: f64, adopted: f64) {
     let names = [USED_UNALLOCATED.name, ADOPTED.name];
-    let are_shown = async || cluster.operators().metrics(names) == Some([unallocated, adopted]);
+    let want = [Some(unallocated), Some(adopted)];
+    let are_shown = async || cluster.operators().metrics(names) == Some(want);
     let what = format!("{unallocated} addresses are unallocated, and {adopted} adopted");
     cluster.until(&what, are_shown).await;
 }

@@ -37,8 +37,9 @@ async fn room(cluster: &TestCluster) -> (u64, Option<i32>) {
 }
 
 /// Waits until the leader exports these numbers of nodes that are low on room and that have none,
-/// and this sum of their rooms.
-async fn exported(cluster: &TestCluster, want: [f64; 3]) {
+/// and this sum of their rooms. Other nodes have no series for their room.
+async fn exported(cluster: &TestCluster, low: f64, without: f64, room: Option<f64>) {
+    let want = [Some(low), Some(without), room];
     let names = [POOL_LOW.name, POOL_WITHOUT.name, NODE_ROOM.name];
     let holds = async || cluster.operators().metrics(names) == Some(want);
     cluster
@@ -94,11 +95,11 @@ async fn room_predicts_the_replicas_that_start_and_is_low_before_one_hangs() {
     let (predicted, status) = room(&cluster).await;
     assert_eq!((predicted, status), (2 * 7 - 2, Some(0)));
     let most = 1 + predicted;
-    exported(&cluster, [0.0; 3]).await;
+    exported(&cluster, 0.0, 0.0, None).await;
 
     let steps = format!("scale web {0}\nrunning web {0}", most - 3);
     scenario.run(&steps).await;
-    exported(&cluster, [1.0, 0.0, 3.0]).await;
+    exported(&cluster, 1.0, 0.0, Some(3.0)).await;
     until_reported(&cluster, "NodeLowOnRoom").await;
     assert_eq!(cluster.checker().pods("grow/", |pod| pod.waits()), 0);
 
@@ -111,7 +112,7 @@ async fn room_predicts_the_replicas_that_start_and_is_low_before_one_hangs() {
         .until("the predicted replicas run", have_started)
         .await;
     assert_eq!(room(&cluster).await, (0, Some(2)));
-    exported(&cluster, [1.0, 1.0, 0.0]).await;
+    exported(&cluster, 1.0, 1.0, Some(0.0)).await;
     until_reported(&cluster, "NodeWithoutRoom").await;
     assert_eq!(cluster.checker().pods("grow/", |pod| pod.waits()), 2);
 }

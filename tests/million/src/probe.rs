@@ -73,8 +73,18 @@ pub fn watch_health(port: u16, clock: MonotonicClock, stop: &Receiver<()>) -> He
 }
 
 /// Returns the sum of all series of a name; labels that a series must have follow the name, as
-/// `name{kind="x"`.
+/// `name{kind="x"`. A missing series counts as 0.
 pub fn sum(page: &str, series: &str) -> f64 {
+    sum_if_present(page, series).unwrap_or_default()
+}
+
+/// Returns the [`sum`] for a row of a report, in which a missing series must not pass for 0.
+pub fn reading(page: &str, series: &str) -> String {
+    sum_if_present(page, series).map_or_else(|| "no such series".into(), |sum| sum.to_string())
+}
+
+/// Returns the [`sum`], or `None` if the page has no such series.
+pub fn sum_if_present(page: &str, series: &str) -> Option<f64> {
     let value = |line: &str| {
         let rest = line.strip_prefix(series)?;
         rest.starts_with(['{', ' ', ',', '}'])
@@ -83,12 +93,19 @@ pub fn sum(page: &str, series: &str) -> f64 {
     };
     page.lines()
         .filter_map(value)
-        .fold(0.0, |sum, value| sum + value)
+        .reduce(|sum, value| sum + value)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::sum;
+    use super::{reading, sum};
+
+    #[test]
+    fn a_missing_series_does_not_read_as_zero() {
+        let page = "a{k=\"1\"} 0\na{k=\"2\"} 0\n# HELP b x\nb_total 0\n";
+        assert_eq!(reading(page, "a"), "0");
+        assert_eq!(reading(page, "b"), "no such series");
+    }
 
     #[test]
     fn series_are_added_up_by_name_and_first_label() {

@@ -7,12 +7,13 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use ipam::{Clock as _, MonotonicClock, SystemClock, Time, TimeDelta};
+use ipam_metrics::further;
 use ipam_objects::ApiGroup;
 
 use super::checker::Limits;
 use super::scenario::Scenario;
 use super::{TestCluster, distribution};
-use crate::large::probe::{ask, sum};
+use crate::large::probe::{ask, sum_if_present};
 use crate::large::process::cpu_seconds;
 use crate::large::report::Checks;
 use crate::{say, speed};
@@ -78,7 +79,7 @@ struct Usage {
     server_cpu: f64,
 }
 
-/// Returns `None` if a replica does not answer.
+/// Returns `None` if a replica does not answer, or does not export its requests.
 async fn usage(cluster: &TestCluster) -> Option<Usage> {
     let server = std::fs::read_to_string(cluster.plane.read().await.file("server.pid")).ok()?;
     let mut usage = Usage {
@@ -88,7 +89,7 @@ async fn usage(cluster: &TestCluster) -> Option<Usage> {
     for (process, port) in cluster.operators().replicas() {
         let (_, page) = ask(port, "/metrics").ok()?;
         usage.cpu += cpu_seconds(&process.to_string())?;
-        usage.requests += sum(&page, "ipam_operator_api_requests_total");
+        usage.requests += sum_if_present(&page, further::REQUESTS.name)?;
     }
     Some(usage)
 }

@@ -15,7 +15,7 @@ use super::failure::logs_in;
 use super::view::Pod;
 use super::writes::{Write, WrittenKind};
 use crate::control_plane::{Process, free_ports};
-use crate::large::probe::{ask, sum};
+use crate::large::probe::{ask, sum, sum_if_present};
 use crate::large::process::{memory, signal};
 
 /// Namespace of the operator.
@@ -278,10 +278,10 @@ impl Operators {
         (sum(&text, LEADER.name) > 0.0).then_some(page)
     }
 
-    /// Returns the sum of each of these metrics of the leader, if it exports the first.
-    pub fn metrics<const N: usize>(&self, names: [&str; N]) -> Option<[f64; N]> {
+    /// If a leader answers, returns the sum of each of these metrics that it exports.
+    pub fn metrics<const N: usize>(&self, names: [&str; N]) -> Option<[Option<f64>; N]> {
         let (_, text) = ask(self.leader()?.0, "/metrics").ok()?;
-        (text.contains(names.first()?)).then(|| names.map(|name| sum(&text, name)))
+        Some(names.map(|name| sum_if_present(&text, name)))
     }
 
     /// Returns the process id and the port for metrics of each replica that runs.

@@ -7,7 +7,7 @@ use ipam_metrics::further::{FINDINGS, LAST_AUDIT, RELISTS};
 
 use super::operator::Operator;
 use super::{Options, PEAK_MB, Scenario, Stage};
-use crate::probe::sum;
+use crate::probe::{reading, sum};
 use crate::process::cpu_seconds;
 use crate::reader::Read;
 use crate::report::Checks;
@@ -237,12 +237,8 @@ fn reclaim_and_audit(
     checks.note(stage.row("first audit done"), progress(operator)?);
     let cpu = operator.audit_cpu();
     checks.note(stage.row("CPU of the first audit"), format!("{cpu:.2} s"));
-    let findings = sum(&operator.scrape()?, FINDINGS.name);
-    checks.is(
-        stage.row("findings of the audit"),
-        findings.to_string(),
-        "0",
-    );
+    let findings = reading(&operator.scrape()?, FINDINGS.name);
+    checks.is(stage.row("findings of the audit"), findings, "0");
     Ok(audited_after)
 }
 

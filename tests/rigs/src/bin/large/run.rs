@@ -7,7 +7,7 @@ use clap::Parser;
 use ipam_metrics::further::{FINDINGS, LEADER, LEAKS, RECLAIMED};
 use ipam_objects::ApiGroup;
 use ipam_tests::control_plane::{ControlPlane, free_ports};
-use ipam_tests::large::probe::sum;
+use ipam_tests::large::probe::reading;
 use ipam_tests::large::report::Checks;
 use ipam_tests::large::{Detail, fixture, objects};
 use ipam_tests::say;
@@ -254,7 +254,7 @@ fn outcome(checks: &mut Checks, operator: &Measured, options: &LargeOptions) {
         },
     );
     checks.is("killed because of the memory limit", killed, "no");
-    let number = |series: &str| sum(&operator.metrics, series).to_string();
+    let number = |series: &str| reading(&operator.metrics, series);
     let allocations = objects::allocations(options.nodes);
     checks.is("leader", number(LEADER.name), "1");
     checks.is(
