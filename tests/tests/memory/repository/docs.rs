@@ -77,15 +77,20 @@ fn every_state_and_rule_is_documented() {
     let actions = ActionKind::ALL.iter().map(|action| action.as_str());
     let classes = ErrorClass::ALL.iter().map(|class| class.as_str());
     let results = PassResult::ALL.iter().map(|result| result.as_str());
-    let opt_outs = OptOutKind::ALL.iter().map(|kind| kind.as_str());
     for name in nodes
         .chain(refusals)
         .chain(actions)
         .chain(classes)
         .chain(results)
-        .chain(opt_outs)
     {
         assert!(metrics.contains(&format!("\n| `{name}` |")), "{name}");
+    }
+    let opt_outs = metrics
+        .lines()
+        .find(|line| line.starts_with("In `ipam_gc_opt_outs`"))
+        .expect("a sentence about the label");
+    for name in OptOutKind::ALL.iter().map(|kind| kind.as_str()) {
+        assert!(opt_outs.contains(&format!("`{name}`")), "{name}");
     }
     for rule in Verdict::all().map(Verdict::rule) {
         assert!(rules.contains(&format!("`{rule}`")), "{rule}");
@@ -104,7 +109,8 @@ fn every_label_value_in_a_documented_query_exists() {
     let metrics = pages
         .map(|page| std::fs::read_to_string(repo(page)).expect("found"))
         .concat();
-    let kinds: BTreeSet<&str> = AnyFindingKind::all().map(AnyFindingKind::name).collect();
+    let mut kinds: BTreeSet<&str> = AnyFindingKind::all().map(AnyFindingKind::name).collect();
+    kinds.extend(OptOutKind::ALL.iter().map(|kind| kind.as_str()));
     let mut queried = 0;
     for (file, text) in [files("docs", &["md"]), files("charts", &["yaml", "md"])].concat() {
         for label in [

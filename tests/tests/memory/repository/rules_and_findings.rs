@@ -18,11 +18,11 @@ fn table_of_rules(kind: VerdictKind) -> String {
     for verdict in Verdict::all().filter(|verdict| verdict.kind() == kind) {
         rules.entry(verdict.rule()).or_default().push(verdict);
     }
-    let mut table = String::from("| Rule | Reason | The status changes if |\n|---|---|---|\n");
+    let mut table = String::from("| Rule | Reason |\n|---|---|\n");
     for (rule, verdicts) in rules {
         let reasons = Vec::from_iter(verdicts.iter().map(|verdict| verdict.reason()));
-        let (reasons, changes) = (reasons.join(", or "), verdicts[0].changes());
-        let _ = writeln!(table, "| `{rule}` | {reasons} | {changes} |");
+        let reasons = reasons.join(", or ");
+        let _ = writeln!(table, "| `{rule}` | {reasons} |");
     }
     table
 }
