@@ -131,11 +131,11 @@ async fn stored_spec(lab: &Lab, name: &str) -> Value {
     pool.expect("stored")["spec"].take()
 }
 
-async fn the_upgrade_page_finds_and_patches_a_pool(lab: &Lab) {
+async fn the_runbook_finds_and_patches_a_pool(lab: &Lab) {
     let spec = json!({"cidr": "10.7.0.0/24", "allowedUses": ["LoadBalancer"]});
     let pool = objects::calico("IPPool", "earlier", spec);
     create(&lab.plane.client().await, POOLS, &pool).await;
-    let page = std::fs::read_to_string(repo("docs/upgrading.md")).expect("found");
+    let page = std::fs::read_to_string(repo("docs/runbooks.md")).expect("found");
     let commands: Vec<&str> = page
         .lines()
         .filter(|line| line.starts_with("kubectl ") && line.contains("assignmentMode"))
@@ -180,7 +180,7 @@ async fn each_schema_accepts_the_printed_copies() {
             assert_eq!(text(&stored["assignmentMode"]), "Automatic", "{release}");
         }
         if release == "v3.31" {
-            the_upgrade_page_finds_and_patches_a_pool(&lab).await;
+            the_runbook_finds_and_patches_a_pool(&lab).await;
         }
     }
 }
