@@ -5,7 +5,8 @@ global:
   # `imagePullSecrets`.
   imagePullSecrets: []
 
-# -- Overrides the chart name in labels and object names.
+# -- Overrides the chart name in labels and object names. Under an alias, set it to `ipam-operator`
+# before the first installation.
 nameOverride: ""
 # -- Overrides the object name, which is otherwise derived from the release and chart names.
 fullnameOverride: ""

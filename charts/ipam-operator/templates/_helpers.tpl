@@ -16,6 +16,11 @@
 {{- default .Release.Namespace .Values.namespaceOverride }}
 {{- end }}
 
+{{/* ipamctl finds the operator by this label, so it must not follow .Chart.Name, which an alias changes. */}}
+{{- define "ipam-operator.chart" -}}
+{{- printf "ipam-operator-%s" .Chart.Version | replace "+" "_" }}
+{{- end }}
+
 {{- define "ipam-operator.selectorLabels" -}}
 app.kubernetes.io/name: {{ include "ipam-operator.name" . }}
 app.kubernetes.io/instance: {{ .Release.Name }}
@@ -29,7 +34,7 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 {{- define "ipam-operator.labelsWith" -}}
 {{- $root := first . -}}
 {{- $labels := include "ipam-operator.selectorLabels" $root | fromYaml -}}
-{{- $chart := printf "%s-%s" $root.Chart.Name $root.Chart.Version | replace "+" "_" -}}
+{{- $chart := include "ipam-operator.chart" $root -}}
 {{- $own := dict "app.kubernetes.io/version" $root.Chart.AppVersion "app.kubernetes.io/managed-by" $root.Release.Service "helm.sh/chart" $chart -}}
 {{- range concat (list $own $root.Values.commonLabels) (rest .) -}}
 {{- range $key, $value := . }}{{ $_ := set $labels $key $value }}{{ end -}}

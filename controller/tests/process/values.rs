@@ -21,6 +21,7 @@ mod derived;
 mod example;
 mod monitors;
 mod spellings;
+mod subchart;
 mod table;
 
 const CHART: &str = "charts/ipam-operator";
