@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
 
+use super::facts::Facts;
 use super::probe::Programs;
 use super::{ON_CLUSTER, ON_FILES, folder};
 
@@ -34,6 +35,29 @@ fn configuration(programs: &Programs) -> String {
     yaml_serde::to_string(&file).expect("YAML")
 }
 
+/// Returns whether a fact is the status of a failed program or request. Exit status 2 is a result.
+fn is_failure(fact: &str) -> bool {
+    match fact.split_once(": ") {
+        Some(("exit status", code)) => !matches!(code, "0" | "2"),
+        Some(("response", response)) => !response.starts_with("200"),
+        Some(("signal", _)) => true,
+        _ => false,
+    }
+}
+
+/// Returns whether a probe would freeze a failure instead of a result.
+fn has_failed(probe: &str, facts: &Facts, error: &str) -> bool {
+    if probe.starts_with("status ") {
+        return false;
+    }
+    let has_only_status = facts.promised.len() < 2 && !probe.starts_with("holder ");
+    let has_no_document = facts.promised.contains("$ exists");
+    has_only_status
+        || has_no_document
+        || !error.is_empty()
+        || facts.promised.iter().any(|fact| is_failure(fact))
+}
+
 /// Runs the probes of a file of the release, and returns them with their facts.
 async fn surface(programs: &Programs, release: &Path, file: &str, first: Vec<String>) -> String {
     let text = std::fs::read_to_string(release.join(file)).expect("probes");
@@ -45,13 +69,13 @@ async fn surface(programs: &Programs, release: &Path, file: &str, first: Vec<Str
     for probe in first.iter().map(String::as_str).chain(listed) {
         if let Some((file, line)) = probe.strip_prefix("write ").and_then(|p| p.split_once(' ')) {
             let output = programs.output(line).await;
-            assert!(!output.text.is_empty(), "{line}: {}", output.log);
+            let has_worked = !output.text.is_empty() && !is_failure(&output.status);
+            assert!(has_worked, "{line}: {}", output.log);
             std::fs::write(release.join(file), output.text).expect("written");
             continue;
         }
         let (facts, error) = programs.observe(probe).await;
-        let shows_nothing = facts.promised.len() < 2 && !probe.starts_with("holder ");
-        if !probe.starts_with("status ") && (shows_nothing || !error.is_empty()) {
+        if has_failed(probe, &facts, &error) {
             failed.push(format!("{probe}: {error}"));
         }
         let _ = writeln!(surface, "\n{probe}");
@@ -59,8 +83,27 @@ async fn surface(programs: &Programs, release: &Path, file: &str, first: Vec<Str
             let _ = writeln!(surface, "  {fact}");
         }
     }
-    assert!(failed.is_empty(), "these probes show nothing: {failed:#?}");
+    assert!(failed.is_empty(), "these probes have failed: {failed:#?}");
     surface
+}
+
+#[tokio::test]
+async fn only_a_probe_of_the_status_may_fail() {
+    let programs = super::current("c7daa43");
+    for (probe, is_refused) in [
+        (
+            "values ipamctl check --from plain.yaml NOW --report OUT",
+            true,
+        ),
+        (
+            "status ipamctl check --from plain.yaml NOW --report OUT",
+            false,
+        ),
+        ("values ipamctl check --from plain.yaml NOW -o json", false),
+    ] {
+        let (facts, error) = programs.observe(probe).await;
+        assert_eq!(has_failed(probe, &facts, &error), is_refused, "{probe}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
