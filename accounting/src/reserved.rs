@@ -6,14 +6,33 @@ use ipnet::IpNet;
 
 use crate::set::{AddrSet, size};
 
+/// Parses a CIDR whose IPv4 octets may be padded with zeros to three decimal digits. Calico rejects
+/// that form, so use this only where a rejection would end the protection of an address.
+// Public only for the other crates of this repository.
+#[doc(hidden)]
+pub fn parse_padded_cidr(text: &str) -> Option<IpNet> {
+    text.parse()
+        .ok()
+        .or_else(|| without_padding(text)?.parse().ok())
+}
+
+fn without_padding(cidr: &str) -> Option<String> {
+    let (address, length) = cidr.split_once('/')?;
+    // An IPv6 address can end in four octets.
+    let (groups, octets) = address.split_at(address.rfind(':').map_or(0, |colon| colon + 1));
+    let unpadded = |octet: &str| {
+        let number: u8 = octet.parse().ok()?;
+        (octet.len() <= 3 && !octet.starts_with('+')).then(|| number.to_string())
+    };
+    let octets: Vec<String> = octets.split('.').map(unpadded).collect::<Option<_>>()?;
+    Some(format!("{groups}{}/{length}", octets.join(".")))
+}
+
 /// Parses one entry of a reservation leniently: a plain address is accepted, white space is trimmed
 /// and host bits are ignored. Returns `None` for an empty or invalid entry.
 pub fn parse_entry(entry: &str) -> Option<IpNet> {
     let text = entry.trim();
-    let net = text
-        .parse::<IpNet>()
-        .ok()
-        .or_else(|| text.parse::<IpAddr>().ok().map(IpNet::from))?;
+    let net = parse_padded_cidr(text).or_else(|| text.parse::<IpAddr>().ok().map(IpNet::from))?;
     Some(net.trunc())
 }
 
@@ -69,5 +88,19 @@ mod tests {
             reserved_in_cidr("::/0".parse().expect("a CIDR"), ["::/0"]),
             u128::MAX
         );
+    }
+
+    #[test]
+    fn padded_octets_of_a_cidr_are_decimal() {
+        for (padded, plain) in [
+            ("010.048.000.032/28", "10.48.0.32/28"),
+            ("10.00.0.0/08", "10.0.0.0/8"),
+            ("::ffff:010.0.0.0/104", "::ffff:10.0.0.0/104"),
+        ] {
+            assert_eq!(parse_entry(padded), Some(plain.parse().expect("a CIDR")));
+        }
+        for rubbish in ["0010.0.0.0/8", "+10.0.0.0/8", "010..0.0/8", "010.0.0.1"] {
+            assert_eq!(parse_entry(rubbish), None, "{rubbish}");
+        }
     }
 }

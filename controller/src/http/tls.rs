@@ -94,6 +94,10 @@ fn acceptor(Contents { cert, key }: &Contents) -> io::Result<TlsAcceptor> {
         .collect::<Result<_, _>>()
         .map_err(|e| invalid(&e))?;
     let key = PrivateKeyDer::from_pem_slice(key).map_err(|e| invalid(&e))?;
+    #[expect(
+        deprecated,
+        reason = "ring lacks post-quantum algorithms, but is easy to cross-compile"
+    )]
     let mut config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
         .with_safe_default_protocol_versions()
         .map_err(|e| invalid(&e))?

@@ -15,6 +15,7 @@ use chrono::{DateTime, TimeDelta, Utc};
 use ipam_accounting::facts::{
     Finished, NodeFacts, PodFacts, SandboxFacts, TunnelAddr, UnixSeconds, VmiFacts,
 };
+use ipam_accounting::reserved::parse_padded_cidr;
 use ipnet::IpNet;
 use serde::de::value::MapAccessDeserializer;
 use serde::de::{IgnoredAny, MapAccess, Visitor};
@@ -553,7 +554,7 @@ pub fn stray_keys_of_object(object: &CoreObject, can_opt_out: bool) -> Vec<Stray
 /// Parses an address or a CIDR. Of a CIDR the address is taken: `10.0.0.9/24` yields 10.0.0.9. An
 /// IPv4-mapped IPv6 address yields its IPv4 form, as in Calico.
 pub fn address(entry: &str) -> Option<IpAddr> {
-    let of_cidr = || entry.parse::<IpNet>().ok().map(|n| n.addr());
+    let of_cidr = || parse_padded_cidr(entry).map(|n| n.addr());
     // The parser of CIDRs is slow, and Calico annotates every pod with one of a single address.
     let bare = entry.strip_suffix("/32").unwrap_or(entry);
     let ip: IpAddr = bare.parse().ok().or_else(of_cidr)?;

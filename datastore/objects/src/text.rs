@@ -9,6 +9,7 @@ mod typed;
 use std::net::IpAddr;
 
 use chrono::{DateTime, SecondsFormat, TimeDelta, Utc};
+use ipam_accounting::reserved::parse_padded_cidr;
 use ipnet::{IpNet, Ipv4Net};
 
 pub use self::kinds::{ObjectKind, namespace_name, node_name, pool_name, pool_or_cidr};
@@ -72,7 +73,7 @@ pub fn address(text: &str) -> Option<IpAddr> {
 pub fn network(text: &str) -> Option<IpNet> {
     let text = text.trim();
     let single = || text.parse::<IpAddr>().ok().map(IpNet::from);
-    let net = canonical(single().or_else(|| text.parse().ok())?);
+    let net = canonical(single().or_else(|| parse_padded_cidr(text))?);
     // A mapped address with the prefix length of IPv4 would stand for a range of IPv6.
     (net.addr() == net.addr().to_canonical()).then(|| net.trunc())
 }

@@ -35,6 +35,10 @@ pub async fn start_with(
 ) -> u16 {
     let pair = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).expect("a certificate");
     let key = PrivatePkcs8KeyDer::from(pair.signing_key.serialize_der());
+    #[expect(
+        deprecated,
+        reason = "ring lacks post-quantum algorithms, but is easy to cross-compile"
+    )]
     let config = ServerConfig::builder_with_provider(ring::default_provider().into())
         .with_safe_default_protocol_versions()
         .and_then(|config| {
