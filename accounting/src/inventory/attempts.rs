@@ -126,9 +126,14 @@ impl Inventory {
         if reported.iter().any(|other| other.network == own.network) {
             return Some(SandboxRelation::ReportedNetwork);
         }
+        let annotated = facts.sandbox.as_ref().and_then(|s| s.container.as_deref());
+        // Calico can move the reported address to an abandoned sandbox, with a new timestamp.
+        if annotated == Some(own.container) {
+            return None;
+        }
         let current = match reported.first() {
             Some(parts) => parts.container,
-            None => facts.sandbox.as_ref()?.container.as_deref()?,
+            None => annotated?,
         };
         let mut of_current = self
             .allocations_of_container(current)
