@@ -44,7 +44,7 @@ pub struct OptOuts {
 /// The kind of object whose opt-out keeps an address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum OptOutKind {
-    /// The pool of the address.
+    /// A pool that contains the block of the address.
     Pool,
     /// The namespace of the owner.
     Namespace,
@@ -245,58 +245,56 @@ impl<'a> ActiveOptOuts<'a> {
         names.filter_map(|name| Some((name.clone(), (*self.annotated.pools.get(name)?)?)))
     }
 
+    /// Returns whether any opted-out pool covers a block, even if the block counts for another pool.
     fn pool(&self, block: IpNet) -> bool {
-        let pool = self.pool_name(block);
-        pool.is_some_and(|pool| self.object(OptOutKind::Pool, pool))
-            || self.of_lost_pool(block, pool)
-    }
-
-    /// Returns the name of the existing pool of a block.
-    fn pool_name(&self, block: IpNet) -> Option<&'a str> {
-        let tracker = &self.cache.tracker;
-        let holding = || {
-            tracker
-                .pools()
-                .filter(|(_, _, cidr)| cidr.is_some_and(|c| c.contains(&block)))
-        };
-        // An affinity may exist for a block that does not.
-        let pool = tracker.pool_of(block).or_else(|| {
-            holding()
-                .max_by_key(|(_, _, cidr)| cidr.map(|c| c.prefix_len()))
-                .map(|(_, id, _)| id)
-        });
-        pool.map(|pool| tracker.pool_name(pool))
-    }
-
-    /// Returns whether a block may belong to an opted-out pool whose current CIDR is unknown.
-    fn of_lost_pool(&self, block: IpNet, pool: Option<&str>) -> bool {
-        let said = self
+        let annotated = self
             .annotated
             .all()
             .filter(|(because, _, says)| *because == OptOutKind::Pool && says.holds())
             .map(|(_, name, _)| name);
         let configured = self.configured.pools.iter().map(String::as_str);
-        let placed = |name: &str| {
-            self.cache
-                .tracker
-                .pools()
-                .any(|(pool, _, cidr)| pool == name && cidr.is_some())
-        };
-        said.chain(configured)
-            .filter(|name| !placed(name))
-            .any(|name| self.lost_pool_covers(name, block, pool))
+        annotated
+            .chain(configured)
+            .any(|name| match self.current_cidr(name) {
+                Some(cidr) => cidr.contains(&block),
+                None => self.lost_pool_covers(name, block),
+            })
     }
 
-    /// Returns whether the opt-out of the pool `lost`, whose current CIDR is unknown, covers a block
-    /// that is in `pool` now.
-    fn lost_pool_covers(&self, lost: &str, block: IpNet, pool: Option<&str>) -> bool {
-        if pool.is_some_and(|pool| is_split_from(pool, lost)) {
+    fn current_cidr(&self, pool: &str) -> Option<IpNet> {
+        let (_, _, cidr) = self
+            .cache
+            .tracker
+            .pools()
+            .find(|(name, ..)| *name == pool)?;
+        cidr
+    }
+
+    /// Returns the names of the existing pools that contain a block, which need not exist.
+    fn pools_containing(&self, block: IpNet) -> impl Iterator<Item = &'a str> {
+        self.cache
+            .tracker
+            .pools()
+            .filter(move |(_, _, cidr)| cidr.is_some_and(|cidr| cidr.contains(&block)))
+            .map(|(name, ..)| name)
+    }
+
+    fn is_outside_pools(&self, block: IpNet) -> bool {
+        self.pools_containing(block).next().is_none()
+    }
+
+    /// Returns whether the opt-out of the pool `lost`, whose current CIDR is unknown, covers a block.
+    fn lost_pool_covers(&self, lost: &str, block: IpNet) -> bool {
+        if self
+            .pools_containing(block)
+            .any(|pool| is_split_from(pool, lost))
+        {
             return true;
         }
         match self.annotated.pools.get(lost) {
             Some(cidr) => cidr.is_some_and(|cidr| cidr.contains(&block)),
             // A pool that this process never saw may be the pool of any block without one.
-            None => pool.is_none(),
+            None => self.is_outside_pools(block),
         }
     }
 

@@ -144,11 +144,11 @@ fn kept_by_pool(opt_outs: &ActiveOptOuts<'_>, name: &str) -> Kept {
     let blocks = cache.blocks().map(|(_, block)| block.cidr);
     let mut kept = Kept::default();
     for cidr in blocks.chain(rows.map(|(cidr, _)| cidr)) {
-        let pool = opt_outs.pool_name(cidr);
-        if !opt_outs.lost_pool_covers(name, cidr, pool) {
+        if !opt_outs.lost_pool_covers(name, cidr) {
             continue;
         }
-        kept.is_guessed |= pool.is_none() && !opt_outs.annotated.pools.contains_key(name);
+        kept.is_guessed |=
+            opt_outs.is_outside_pools(cidr) && !opt_outs.annotated.pools.contains_key(name);
         kept.blocks.insert(cidr);
         if let Some((_, block)) = cache.block_of(cidr) {
             kept.addresses
