@@ -75,6 +75,9 @@ pub(crate) struct ExplainedAddress {
     )]
     #[schemars(with = "Option<String>")]
     pub state: Option<AnyLeakState>,
+    /// The opt-out that keeps the leak; missing if there is none, or if the address is not leaked.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub opted_out: Option<OptedOut>,
     /// When the address is released, or why it is not, as text.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub release: Option<String>,
@@ -99,6 +102,15 @@ pub(crate) struct ExplainedAddress {
     /// it were free. At most ten pods are named, and only if a single address is explained.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub waiting_pods: Vec<String>,
+}
+
+/// An opt-out that keeps a leak.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+pub(crate) struct OptedOut {
+    /// `pool`, `namespace`, `node` or `cidr`.
+    pub by: &'static str,
+    /// The address that it covers: the leak itself, or another address of its handle or sandbox.
+    pub ip: IpAddr,
 }
 
 impl Item for ExplainedAddress {
@@ -131,6 +143,7 @@ impl ExplainedAddress {
             others_of_sandbox: Vec::new(),
             others_omitted: 0,
             state: None,
+            opted_out: None,
             release: None,
             remedy: None,
             steps: Vec::new(),
@@ -194,6 +207,9 @@ impl ExplainedAddress {
         }
         if let Some(release) = &self.release {
             line("Release:", release);
+        }
+        if let Some(OptedOut { by, ip }) = &self.opted_out {
+            line("Opt-out:", &format!("a {by} opt-out covers {ip}"));
         }
         if let Some(changes) = self.would_change {
             line("Changes if:", changes);

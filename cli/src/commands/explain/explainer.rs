@@ -18,7 +18,7 @@ use ipam_inspect::client::has_cooldown;
 use ipam_inspect::{MOST_RELATED, shortlist};
 use ipam_objects::text::to_rfc3339;
 
-use super::address::{ExplainedAddress, RelatedAddress};
+use super::address::{ExplainedAddress, OptedOut, RelatedAddress};
 use super::obstacles::obstacles;
 use super::outlook::Outlook;
 use crate::releasable::UnitStates;
@@ -63,6 +63,24 @@ fn related(list: &[(IpAddr, Verdict)]) -> Vec<RelatedAddress> {
         why: verdict.reason(),
     };
     shortlist(list).into_iter().map(entry).collect()
+}
+
+/// Returns the opt-out of an address, or else that of a listed address that is released with it.
+fn opted_out(loaded: &Loaded, address: &ExplainedAddress) -> Option<OptedOut> {
+    let opt_outs = loaded.active_opt_outs();
+    let others = address
+        .others_of_handle
+        .iter()
+        .chain(&address.others_of_sandbox);
+    std::iter::once(address.ip)
+        .chain(others.map(|other| other.ip))
+        .flat_map(|ip| loaded.cache.allocations_at(ip))
+        .find_map(|(_, block, slot)| {
+            Some(OptedOut {
+                by: opt_outs.allocation(block, slot)?.as_str(),
+                ip: block.ip(slot),
+            })
+        })
 }
 
 impl Explainer<'_> {
@@ -161,6 +179,7 @@ impl Explainer<'_> {
         let units = &mut shared.units;
         let (state, _) = loaded.leak_state_with(units, a.at, wait, &self.limits, self.now);
         out.state = Some(state);
+        out.opted_out = opted_out(loaded, out);
         if let Some(outlook) = &self.outlook
             && let Some(prospect) = outlook.of(a.at, wait)
         {
