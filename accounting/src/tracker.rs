@@ -106,8 +106,10 @@ pub type Moved = (IpNet, Option<PoolId>, Option<PoolId>);
 /// Tracks blocks, pools and reservations, and counts their addresses.
 ///
 /// A block belongs to the most specific pool that contains the whole block; among equally specific
-/// pools, to the first by name. *Reserved classes* are additional reserved addresses for some of
-/// the pools. They affect only the counts: the allocator must skip such addresses by other means.
+/// pools, to the first by name. Its free addresses are available in every pool that contains it.
+///
+/// *Reserved classes* are additional reserved addresses for some of the pools. They affect only the
+/// counts: the allocator must skip such addresses by other means.
 ///
 /// Where blocks overlap, an address counts as available once, in the smallest block that contains
 /// the address, and only if the address is free in all of these blocks.
@@ -311,16 +313,39 @@ impl Tracker {
     // Public only for the other crates of this repository.
     #[doc(hidden)]
     pub fn blocks_of(&self, pool: PoolId) -> impl Iterator<Item = IpNet> + '_ {
+        self.blocks_in_range_of(pool)
+            .filter(move |block| self.pool_of(*block) == Some(pool))
+    }
+
+    /// Returns the blocks that a pool contains, including those that belong to another pool.
+    // Public only for the other crates of this repository.
+    #[doc(hidden)]
+    pub fn blocks_in_range_of(&self, pool: PoolId) -> impl Iterator<Item = IpNet> + '_ {
         self.pool_cidr(pool)
             .into_iter()
             .flat_map(|cidr| self.blocks_within(cidr))
-            .filter(move |block| self.pool_of(*block) == Some(pool))
+    }
+
+    /// Returns the number of available addresses of a pool that are in existing blocks.
+    // Public only for the other crates of this repository.
+    #[doc(hidden)]
+    pub fn claimed_available(&self, pool: PoolId) -> u128 {
+        let reserved = self.reserved_for(Some(pool));
+        self.blocks_in_range_of(pool)
+            .map(|cidr| {
+                self.count_block(cidr, &self.blocks[&cidr], reserved)
+                    .available
+            })
+            .sum()
     }
 
     /// Returns the address counts of a block.
     pub fn block_counts(&self, cidr: IpNet) -> Option<Counts> {
         let block = self.blocks.get(&cidr)?;
-        let reserved = self.reserved_for(block.pool);
+        Some(self.count_block(cidr, block, self.reserved_for(block.pool)))
+    }
+
+    fn count_block(&self, cidr: IpNet, block: &Tracked, reserved: &Ranges) -> Counts {
         let mut counts = Counts {
             capacity: size(cidr),
             in_use: block.usage.in_use.into(),
@@ -338,7 +363,7 @@ impl Tracker {
         if self.overlapping.contains(&cidr) {
             counts.available = self.available_of_overlapping(cidr, &block.usage, reserved);
         }
-        Some(counts)
+        counts
     }
 
     /// Returns the number of reserved addresses of a pool.
@@ -359,12 +384,14 @@ impl Tracker {
             reserved: self.pool_reserved(pool),
             ..Counts::default()
         };
-        let blocks = self.blocks_within(cidr);
-        for block in blocks.filter(|block| self.pool_of(*block) == Some(pool)) {
-            let b = self.block_counts(block).unwrap_or_default();
-            counts.in_use += b.in_use;
-            counts.cooling += b.cooling;
-            counts.available += b.available;
+        for net in self.blocks_within(cidr) {
+            let block = &self.blocks[&net];
+            let of_block = self.count_block(net, block, reserved);
+            counts.available += of_block.available;
+            if block.pool == Some(pool) {
+                counts.in_use += of_block.in_use;
+                counts.cooling += of_block.cooling;
+            }
         }
         counts.available = counts
             .available

@@ -128,7 +128,7 @@ proptest! {
                 }
             }
             available += blocked.iter().filter(|(a, (block,
-                free))| mine(*block) && *free && !taken.contains(*a)).count() as u128;
+                free))| cidr.contains(block) && *free && !taken.contains(*a)).count() as u128;
             available += addresses(cidr).filter(|a| !blocked.contains_key(a) &&
                 !taken.contains(a)).count() as u128;
 

@@ -185,11 +185,13 @@ impl<'a> Facts<'a> {
     pub(crate) fn pool_counts(&self, pool: PoolId) -> Counts {
         let tracker = &self.cache.tracker;
         let mut counts = tracker.pool_counts(pool);
-        if let Some(capacity) = self.capacity
-            && counts.cooling > 0
-        {
-            let cooled = |block| capacity.cooled_in(block, self.observed_at()) as u128;
-            counts.available += tracker.blocks_of(pool).map(cooled).sum::<u128>();
+        if let Some(capacity) = self.capacity {
+            counts.available += tracker
+                .blocks_in_range_of(pool)
+                .filter_map(|cidr| self.cache.block_of(cidr))
+                .filter(|(_, block)| block.cooling > 0)
+                .map(|(_, block)| capacity.cooled_in(block.cidr, self.observed_at()) as u128)
+                .sum::<u128>();
         }
         counts
     }

@@ -76,7 +76,7 @@ pub(crate) struct Usage {
     pub fill: Option<u8>,
     /// Blocks of the node or pool.
     pub blocks: u128,
-    /// Free addresses in these blocks.
+    /// Free addresses in the node's blocks, or in all blocks within the pool's range.
     pub free: u128,
     /// Percentage of the pool's free addresses that are in existing blocks. Near 100, new nodes
     /// must borrow addresses.
@@ -141,11 +141,13 @@ pub(crate) fn usage(loaded: &Loaded, by: Grouping, scope: &NamespaceArgs) -> Vec
             row.reason = reason;
         }
     }
-    if by == Grouping::Pools {
-        // A pool also has addresses outside of its blocks.
-        for (name, id, _) in cache.tracker.pools() {
-            if let Some(counts) = capacity.get_mut(name) {
-                *counts = cache.tracker.pool_counts(id);
+    if by == Grouping::Pools && scope.namespace.is_none() {
+        // A pool also has addresses outside of blocks, and in the blocks of overlapping pools.
+        let tracker = &cache.tracker;
+        for (name, id, _) in tracker.pools() {
+            if tracker.blocks_in_range_of(id).next().is_some() {
+                capacity.insert(name.into(), tracker.pool_counts(id));
+                rows.entry(name.into()).or_default().free = tracker.claimed_available(id);
             }
         }
     }

@@ -36,8 +36,6 @@ pub const FAMILIES: [(Family, &str); 2] = [(Family::V4, "4"), (Family::V6, "6")]
 pub struct InBlocks {
     /// Number of blocks.
     pub blocks: u64,
-    /// Number of available addresses in the blocks.
-    pub available: u128,
     /// Number of blocks that belong to a node and have no allocated address.
     pub empty: u64,
     /// Number of addresses in their cooldown.
@@ -122,10 +120,6 @@ impl<'a> Gauges<'a> {
         for (_, block) in cache.blocks() {
             let pool = pools.entry(cache.pool_text(block.cidr)).or_default();
             pool.blocks += 1;
-            pool.available += cache
-                .tracker
-                .block_counts(block.cidr)
-                .map_or(0, |c| c.available);
             pool.empty += u64::from(matches!(block.owner, BlockOwner::Host(_)) && block.is_empty());
             pool.cooling += u64::from(block.cooling);
         }
@@ -217,7 +211,7 @@ impl<'a> Gauges<'a> {
             out.set(
                 &series::POOL_CLAIMED_AVAILABLE,
                 &[name],
-                blocks.available as f64,
+                tracker.claimed_available(id) as f64,
             );
             out.set(
                 &series::POOL_UNCLAIMED,

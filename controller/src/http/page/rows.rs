@@ -140,11 +140,7 @@ impl StateSnapshot<'_> {
                 .as_ref()
                 .map_or_else(|_| "invalid".into(), ToString::to_string);
             let unclaimed = cache.tracker.blocks_unclaimed(id, pool.value.block_size);
-            let InBlocks {
-                blocks,
-                available: claimed_available,
-                ..
-            } = in_blocks.get(name).copied().unwrap_or_default();
+            let InBlocks { blocks, .. } = in_blocks.get(name).copied().unwrap_or_default();
             let leaks = leaks.get(name).copied().unwrap_or(0);
             let nearly_full = counts.fill().is_some_and(|fill| fill >= self.nearly_full);
             counts.in_use = counts.in_use.saturating_sub(leaks.into());
@@ -152,7 +148,7 @@ impl StateSnapshot<'_> {
                 name: name.into(),
                 cidr,
                 counts,
-                claimed_available,
+                claimed_available: cache.tracker.claimed_available(id),
                 blocks,
                 unclaimed,
                 leaks,

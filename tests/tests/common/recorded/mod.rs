@@ -25,6 +25,14 @@ fn mend_queues(case: &mut Value) {
     }
 }
 
+/// Of the 32 addresses of pool `a`, four are in use in the block of a nested pool. Calico counts the
+/// whole block as available, and the recorded version of this library none of it.
+fn mend_counts(case: &mut Value) {
+    if case["id"] == "15/9" {
+        case["ourResult"]["pools"]["a"]["available"] = json!(28);
+    }
+}
+
 /// With overlapping blocks, the addresses may differ from Calico's, but none may be allocated already.
 const OVERLAP: &str = "fault: borrows an address that an overlapping block has allocated";
 
@@ -87,6 +95,7 @@ pub async fn replay<S: Datastore>(step: usize, store_with: impl AsyncFn(&[Value]
     for line in BufReader::new(GzDecoder::new(file)).lines().step_by(step) {
         let mut case: Value = serde_json::from_str(&line.expect("read")).expect("JSON");
         mend_queues(&mut case);
+        mend_counts(&mut case);
         let difference = case["difference"].as_str().unwrap_or_default();
         if let Some((_, name)) = difference.split_once(": ") {
             assert!(reasons.contains(&format!("| {name} |")), "{name}");
