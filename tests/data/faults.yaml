@@ -392,7 +392,7 @@
   changes:
     - file: controller/src/state/ledger.rs
       old: |-
-        .get(&slot.ordinal).filter(|e| «e.seq == slot.seq && e.entry == slot.entry»); let has_new_pod
+        .get(&slot.ordinal).filter(|e| «e.seq == slot.seq && e.entry == slot.entry»); let (mut since,
       new: 'true'
 
 # The block of a leak is not checked again at the end of the grace period.

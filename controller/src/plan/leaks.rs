@@ -169,8 +169,8 @@ impl Planner<'_> {
         let Some(leak) = member.verdict.leak() else {
             return member;
         };
-        let recreated = match (leak, slot.class()) {
-            (Leak::PodRecreated, OwnerClass::Pod(pod)) => self.view.cache.pod_created(pod),
+        let pod_created = match slot.class() {
+            OwnerClass::Pod(pod) => self.view.cache.pod_created(pod),
             _ => None,
         };
         let unready =
@@ -180,7 +180,7 @@ impl Planner<'_> {
             slot,
             SeenLeak {
                 leak,
-                recreated,
+                pod_created,
                 wait: member.wait,
                 is_suspended: unready.is_some(),
             },

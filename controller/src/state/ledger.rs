@@ -52,8 +52,8 @@ pub struct LeakEntry {
     suspended: Option<Time>,
     /// Reason of the leak.
     pub leak: Leak,
-    /// Creation time of the pod that has taken the owner's name, if this is the reason of the leak.
-    recreated: Option<UnixSeconds>,
+    /// Creation time of the pod that had the owner's name when the wait began, if there was one.
+    pod_created: Option<UnixSeconds>,
     /// Condition that the release must wait for.
     pub wait: Wait,
     /// Reason why the leak is kept, if any.
@@ -65,12 +65,24 @@ pub struct LeakEntry {
 pub struct SeenLeak {
     /// Reason of the leak.
     pub leak: Leak,
-    /// Creation time of the pod that has taken the owner's name, if this is the reason of the leak.
-    pub recreated: Option<UnixSeconds>,
+    /// Creation time of the pod that has the owner's name, if there is one.
+    pub pod_created: Option<UnixSeconds>,
     /// Condition that the release must wait for.
     pub wait: Wait,
     /// Whether the wait stands still, because the node is not ready.
     pub is_suspended: bool,
+}
+
+impl SeenLeak {
+    /// Returns whether a pod is starting that the wait of `known` did not cover from its beginning.
+    fn has_new_pod(&self, known: &LeakEntry) -> bool {
+        // The attempts of one pod to start alternate between these rules.
+        let is_starting = |leak| matches!(leak, Leak::PodRecreated | Leak::SandboxReplaced);
+        if self.leak == Leak::PodRecreated && !is_starting(known.leak) {
+            return true;
+        }
+        is_starting(self.leak) && self.pod_created != known.pod_created
+    }
 }
 
 /// An empty block that has been observed.
@@ -261,7 +273,7 @@ impl Ledger {
     ) -> Time {
         let SeenLeak {
             leak,
-            recreated,
+            pod_created,
             wait,
             is_suspended,
         } = seen;
@@ -270,12 +282,11 @@ impl Ledger {
         let known = entries
             .get(&slot.ordinal)
             .filter(|e| e.seq == slot.seq && e.entry == slot.entry);
-        let has_new_pod = |e: &LeakEntry| {
-            leak == Leak::PodRecreated && (e.leak != leak || e.recreated != recreated)
-        };
-        let (mut since, mut suspended) = match known {
-            Some(known) if !has_new_pod(known) => (known.since, known.suspended),
-            _ => (now, None),
+        let (mut since, mut suspended, pod_created) = match known {
+            Some(known) if !seen.has_new_pod(known) => {
+                (known.since, known.suspended, known.pod_created)
+            }
+            _ => (now, None, pod_created),
         };
         if is_suspended {
             suspended.get_or_insert(now);
@@ -291,7 +302,7 @@ impl Ledger {
                 since,
                 suspended,
                 leak,
-                recreated,
+                pod_created,
                 wait,
                 held,
             },

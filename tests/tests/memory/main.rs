@@ -32,6 +32,7 @@ mod simulation {
     mod partial_dumps;
     mod permits;
     mod plans;
+    mod properties;
     mod same_findings;
 }
 

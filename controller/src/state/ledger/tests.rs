@@ -105,7 +105,7 @@ fn leaks_are_counted_by_block() {
         let seen = SeenLeak {
             is_suspended: false,
             leak: Leak::PodGone,
-            recreated: None,
+            pod_created: None,
             wait: Wait::Grace,
         };
         block
