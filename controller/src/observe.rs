@@ -18,6 +18,7 @@ pub(crate) mod leak_ages;
 pub(crate) mod log;
 mod opt_outs;
 mod publish;
+mod refused_writes;
 pub mod room;
 pub(crate) mod sender;
 pub mod snapshot;
@@ -49,6 +50,7 @@ use crate::observe::counters::ProcessMetrics;
 use crate::observe::dependencies::Dependencies;
 use crate::observe::events::{EventAggregator, EventReason, PendingEvent, Regarding};
 use crate::observe::opt_outs::OptOutReporter;
+use crate::observe::refused_writes::RefusedWrites;
 use crate::observe::room::{RoomReporter, Rooms};
 use crate::observe::snapshot::StateSnapshot;
 use crate::observe::status::{PassSummary, Status};
@@ -83,6 +85,8 @@ pub struct Observer {
     pub page: MetricsPage,
     /// Counters and histograms of this process.
     pub counters: ProcessMetrics,
+    /// The writes that the API server currently refuses.
+    pub(crate) refused_writes: RefusedWrites,
     events: EventAggregator,
     event_settings: EventSettings,
     queue: mpsc::Sender<PendingEvent>,
@@ -133,6 +137,7 @@ impl Observer {
             status,
             page,
             counters: ProcessMetrics::default(),
+            refused_writes: RefusedWrites::default(),
             events: EventAggregator::new(config.events.interval),
             event_settings: config.events,
             queue,
@@ -251,7 +256,7 @@ impl Observer {
         self.event_settings = new.events;
         // The new configuration may no longer need the permission that was missing. If it does, the
         // next refused request reports that again.
-        self.counters.forbidden.clear();
+        self.refused_writes = RefusedWrites::default();
     }
 
     /// Publishes the results of a pass as log lines, events, metrics and status.
@@ -270,6 +275,7 @@ impl Observer {
         log::failures(&pass.failures);
         log::refusals(&pass.refusals);
         self.counters.pass(pass, now.wall);
+        self.refused_writes.record_pass(pass, now.steady);
         let became_active = policy.active && self.was_active != Some(true);
         self.set_active(policy.active);
         if became_active {
@@ -313,8 +319,8 @@ impl Observer {
     pub(crate) fn observe_failures(&mut self, failures: &[Failure]) {
         log::failures(failures);
         for failure in failures {
-            self.counters
-                .failure(failure.action, failure.class, &failure.text);
+            self.counters.failure(failure.action, failure.class);
+            self.refused_writes.record_failure(failure);
         }
     }
 

@@ -317,9 +317,9 @@ alerts! {
     IPAMOperatorWritesForbidden Warning "15m"
         "m(ipam_operator_condition{condition=\"WritesPermitted\"}) == 0 and on (cluster, namespace) \
          M(ipam_operator_mode{mode=\"enforce\"}) == 1"
-        "ipam-operator$cluster is missing a write permission."
-        "The API server is rejecting writes with status 403, so the operator may be unable to \
-         release leaked addresses. Run `ipamctl status` to see which permission is missing.";
+        "The API server refuses writes of ipam-operator$cluster."
+        "The operator may be unable to release leaked addresses. Run `ipamctl status` to see the \
+         server's message, which names the admission policy, webhook or permission.";
     IPAMOperatorReleasesFailing Warning "30m"
         "sum without (action, $replica) (increase(ipam_gc_failures_total{$sel, \
          class!=\"forbidden\", action!~\"audit|confirm\"}[15m])) > 0"

@@ -1,5 +1,7 @@
 //! The result of a pass.
 
+use std::collections::BTreeMap;
+
 use ipam::ErrorClass;
 use ipam::error::chain;
 use ipam_accounting::Time;
@@ -44,6 +46,8 @@ pub struct PassReport {
     pub refusals: Vec<(Refusal, String)>,
     /// Actions that failed.
     pub failures: Vec<Failure>,
+    /// The last failure of each kind of release that the API server refused.
+    pub refused_writes: BTreeMap<ActionKind, String>,
     /// Decisions of audit mode that turned out to be wrong.
     pub contradictions: Vec<Contradiction>,
     /// Monotonic time at which the next pass is due, if any.

@@ -79,7 +79,7 @@ impl Observer {
         }
         log_remarks(&report.notes, "adoption left objects behind");
         if !adopted.is_empty() {
-            self.counters.forbidden.remove(&action);
+            self.refused_writes.record_success(action);
         }
         self.counters.adopted += adopted.len() as u64;
         for (regarding, cases) in by_user(adopted.into_iter()) {

@@ -119,7 +119,7 @@ impl Observer {
         });
         let failures: Vec<Failure> = failures.collect();
         if !repairs.done.is_empty() {
-            self.counters.forbidden.remove(&ActionKind::Repair);
+            self.refused_writes.record_success(ActionKind::Repair);
         }
         self.observe_failures(&failures);
         for f in &repairs.done {
@@ -144,7 +144,7 @@ impl Observer {
     /// Reports a failed audit.
     pub fn observe_failed_audit(&mut self, class: ErrorClass, error: &str) {
         tracing::warn!(error, "audit failed, retrying");
-        self.counters.failure(ActionKind::Audit, class, error);
+        self.counters.failure(ActionKind::Audit, class);
     }
 }
 

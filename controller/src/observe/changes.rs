@@ -80,23 +80,23 @@ impl Observer {
         set(ConditionType::ClockInStep, clocks.status, clocks.message);
         let empty = empty_kinds(state.view.cache.empty_kinds());
         set(ConditionType::EmptyKind, empty.status, empty.message);
-        let forbidden: Vec<String> = self.counters.forbidden.values().cloned().collect();
+        let refused = self.refused_writes.messages();
         set(
             ConditionType::WritesPermitted,
-            forbidden.is_empty(),
-            forbidden.join("; "),
+            refused.is_empty(),
+            refused.join("; "),
         );
         set(
             ConditionType::Paused,
             state.policy.paused,
             pause_message(config_file),
         );
-        for why in self.counters.forbidden.values() {
+        for why in refused {
             self.events.say(
                 Regarding::Own,
                 EventReason::WritesForbidden,
                 true,
-                why.clone(),
+                why.to_owned(),
             );
         }
         self.conditions.put(

@@ -82,7 +82,7 @@ conditions! {
          in a pod.";
     Synced normally true "The operator's caches of all required kinds are synced.";
     WritesPermitted normally true
-        "The API server has not rejected a write because of a missing permission.";
+        "The API server is not refusing the operator's writes.";
 }
 
 impl From<Gate> for ConditionType {

@@ -53,9 +53,6 @@ pub struct ProcessMetrics {
     pub durations: BTreeMap<&'static str, Durations>,
     /// Time at which the last pass without failures ended, by the wall clock.
     pub last_ok: Option<Time>,
-    /// Last request of each kind of writing action that was refused for lack of permissions, until
-    /// an action of this kind succeeds.
-    pub forbidden: BTreeMap<ActionKind, String>,
 }
 
 impl ProcessMetrics {
@@ -82,20 +79,14 @@ impl ProcessMetrics {
         for (refusal, _) in &done.refusals {
             *self.refusals.entry(*refusal).or_default() += 1;
         }
-        for event in &done.events {
-            self.forbidden.remove(&event.action);
-        }
         for failure in &done.failures {
-            self.failure(failure.action, failure.class, &failure.text);
+            self.failure(failure.action, failure.class);
         }
     }
 
     /// Counts a failure.
-    pub fn failure(&mut self, action: ActionKind, class: ErrorClass, text: &str) {
+    pub fn failure(&mut self, action: ActionKind, class: ErrorClass) {
         *self.failures.entry((action, class)).or_default() += 1;
-        if class == ErrorClass::Forbidden && action.writes() {
-            self.forbidden.insert(action, text.into());
-        }
     }
 
     /// Records the duration of a phase of a pass.

@@ -119,7 +119,7 @@ reasons! {
     ModeChanged "the operator's pod"
         "The mode changed to enforce or audit";
     WritesForbidden "the operator's pod"
-        "The operator is missing a write permission";
+        "The API server has refused a write";
     OptOutInvalid "the annotated object"
         "The opt-out annotation is neither true nor false, and is treated as true";
     OptOutIneffective "the labelled or annotated object, otherwise the operator's pod"

@@ -438,30 +438,6 @@ async fn a_locked_datastore_is_logged_after_another_reason() {
 }
 
 #[test]
-fn a_missing_permission_is_reported_until_the_same_action_succeeds() {
-    let now = ipam::Clock::now(&SystemClock);
-    let mut metrics = ProcessMetrics::default();
-    let forbidden = PassReport {
-        failures: vec![Failure {
-            action: ActionKind::ReleaseHost,
-            class: ErrorClass::Forbidden,
-            text: "deleting affinities is forbidden".into(),
-        }],
-        ..PassReport::default()
-    };
-    let done = |action: &Action| PassReport {
-        events: vec![ActionEvent::of(now, action)],
-        ..PassReport::default()
-    };
-    metrics.pass(&forbidden, now);
-    let block = "10.0.0.0/26".parse().expect("a CIDR");
-    metrics.pass(&done(&Action::CollectCold(block)), now);
-    assert_eq!(metrics.forbidden.len(), 1);
-    metrics.pass(&done(&Action::ReleaseHost("a".into())), now);
-    assert_eq!(metrics.forbidden.len(), 0);
-}
-
-#[test]
 fn passes_refusals_and_failures_are_counted_by_reason() {
     let now = SystemClock.now();
     let mut metrics = ProcessMetrics::default();

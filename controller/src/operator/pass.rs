@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ipam::error::chain;
+use ipam::error::{ErrorClass, chain};
 use ipam::model::Config;
 use ipam::{Clock, Datastore, Ipam};
 use ipam_accounting::inventory::UNKNOWN_NODE;
+use ipam_client::response::is_denied_write;
 use ipam_inspect::client::has_cooldown;
 use ipnet::IpNet;
 use tracing::Instrument as _;
@@ -330,6 +331,9 @@ fn report_result(
             .push((why, format!("{}: {}", event.line(), why.reason()))),
         ActionOutcome::Failed(why) => {
             let text = format!("{}: {}", event.line(), chain(&why));
+            if why.class() == ErrorClass::Forbidden || is_denied_write(&why) {
+                report.refused_writes.insert(event.action, text.clone());
+            }
             report.failures.push(Failure {
                 action: event.action,
                 class: why.class(),

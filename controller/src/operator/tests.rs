@@ -191,7 +191,7 @@ impl Loop {
 
     /// Returns whether the status page says that a read has failed. No write may count as refused.
     pub(crate) fn shows_failed_read(&self) -> bool {
-        assert!(self.context.observer.counters.forbidden.is_empty());
+        assert!(self.context.observer.refused_writes.messages().is_empty());
         let policy = self.operator.policy();
         let state =
             self.operator
@@ -451,12 +451,12 @@ async fn failed_repairs_are_retried_soon() {
     assert!(
         test.context
             .observer
-            .counters
-            .forbidden
-            .values()
+            .refused_writes
+            .messages()
+            .iter()
             .any(|why| why.contains("no right to write handles")),
         "{:?}",
-        test.context.observer.counters.forbidden
+        test.context.observer.refused_writes
     );
     let (test, stopped) = repaired(async |test, _| test.context.observer.status.stop()).await;
     assert_eq!(stopped, (true, true, Some(10)), "the repair remains due");

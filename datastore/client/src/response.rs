@@ -94,6 +94,7 @@ impl ApiResponse {
             403 => StoreError::Forbidden(error),
             // Credentials are renewed, so this is no missing permission.
             401 if !purpose.writes() => StoreError::Invalid(error),
+            400 | 422 if purpose.writes() => denied_write(code, &message),
             400 | 405 | 413 | 415 | 422 => StoreError::Invalid(error),
             410 if !purpose.writes() => StoreError::Conflict,
             _ => StoreError::Unavailable(error),
@@ -168,6 +169,24 @@ impl ApiResponse {
     /// Returns whether the server rejected the credentials.
     pub(crate) fn unauthorized(&self) -> bool {
         matches!(self, ApiResponse::Http(code, _) if *code == StatusCode::UNAUTHORIZED)
+    }
+}
+
+/// Marks the errors of [`denied_write`], because the published [`StoreError`] cannot carry a status.
+/// The server's text always follows a status, and so cannot imitate this.
+const DENIED_WRITE: &str = "write denied with status ";
+
+/// Returns the error for a write that got the status 400 or 422, as from a webhook or an admission
+/// policy.
+pub fn denied_write(code: StatusCode, message: &str) -> StoreError {
+    StoreError::Invalid(format!("{DENIED_WRITE}{}: {message}", code.as_u16()))
+}
+
+/// Returns whether an error, or one of its sources, comes from [`denied_write`].
+pub fn is_denied_write(error: &(dyn std::error::Error + 'static)) -> bool {
+    match error.downcast_ref() {
+        Some(StoreError::Invalid(text)) => text.starts_with(DENIED_WRITE),
+        _ => error.source().is_some_and(is_denied_write),
     }
 }
 
@@ -359,5 +378,22 @@ mod tests {
             ),
             "a finalizer delays the removal"
         );
+    }
+
+    #[test]
+    fn only_the_status_of_a_write_makes_it_denied() {
+        for (code, purpose, is_denied) in [
+            (400, Purpose::Update, true),
+            (422, Purpose::Update, true),
+            (422, Purpose::Delete, true),
+            (400, Purpose::Get, false),
+            (413, Purpose::Update, false),
+            (500, Purpose::Update, false),
+        ] {
+            let cause = meaning(code, "", DENIED_WRITE, true, purpose);
+            let block = "10.0.0.0/26".parse().expect("a CIDR");
+            let error = ipam::Error::InBlock(block, Box::new(cause.into()));
+            assert_eq!(is_denied_write(&error), is_denied, "{code} {purpose:?}");
+        }
     }
 }

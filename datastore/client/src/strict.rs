@@ -8,7 +8,7 @@ use ipam::StoreError;
 use ipam_objects::capabilities::Feature;
 
 use crate::connection::Connection;
-use crate::response::{ApiResponse, Purpose};
+use crate::response::{ApiResponse, Purpose, denied_write};
 
 /// Fields that must not be dropped, each with the feature that it belongs to.
 const ESSENTIAL: [(&str, Feature); 4] = [
@@ -43,10 +43,11 @@ pub(crate) async fn write(
             return Ok(answer);
         }
         if let Some((field, feature)) = ESSENTIAL.iter().find(|(f, _)| refusal.contains(f)) {
-            return Err(StoreError::Invalid(format!(
+            let why = format!(
                 "{kind} has no field {field}, which needs the CRDs of Calico {} or later",
                 feature.since()
-            )));
+            );
+            return Err(denied_write(http::StatusCode::BAD_REQUEST, &why));
         }
         // Nothing was written, and only fields that may be dropped are unknown.
     }

@@ -495,6 +495,10 @@ impl World {
             "absent" => Some(StoreError::Absent),
             "unavailable" => Some(StoreError::Unavailable("fault of the test case".into())),
             "refused" => Some(StoreError::Invalid("fault of the test case".into())),
+            "denied" => Some(ipam_client::response::denied_write(
+                http::StatusCode::UNPROCESSABLE_ENTITY,
+                "fault of the test case",
+            )),
             "forbidden" => Some(StoreError::Forbidden("fault of the test case".into())),
             "no" => None,
             other => return Err(bad(other)),

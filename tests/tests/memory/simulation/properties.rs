@@ -99,6 +99,35 @@ fn with_attempts(attempts: &[Attempt]) -> String {
     case
 }
 
+/// The alert needs the condition to be false for 15 minutes on end.
+#[test]
+fn a_lasting_refusal_of_any_release_is_reported_without_a_gap() {
+    let minute =
+        "wait 1m\nexpect metric ipam_operator_condition{condition=\"WritesPermitted\"} 0\n";
+    for (block, refused) in [
+        ("a .0=h:ns/gone@a", "block"),
+        ("a .0~60s", "block"),
+        ("a", "block"),
+        ("a", "row a"),
+        ("departed", "block"),
+        ("departed", "row departed"),
+    ] {
+        let case = format!(
+            "node a
+             pool p 10.0.0.0/24 size 30
+             pod ns/live on a ips 10.0.0.4
+             block 10.0.0.4/30 a .0=live:ns/live@a
+             block 10.0.0.0/30 {block}
+             fail {refused} 10.0.0.0/30 denied
+             step
+             wait 15m
+             {}expect failed 1",
+            minute.repeat(60)
+        );
+        assert_eq!(script::run(&case), Ok(()), "{block}, {refused}");
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
 
