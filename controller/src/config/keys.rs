@@ -112,7 +112,7 @@ keys! {
          `auto` infers the plugin from cluster objects, which can be inconclusive.";
     "datastore.maxInFlight" ValueKind::Whole(1, 64), "16", restart, Some("max-in-flight"),
         "Maximum number of concurrent API requests during rechecks and releases.";
-    "gc.leakGracePeriod" ValueKind::Duration(Span { zero: true, none: true, short: 60, ..span(1,
+    "gc.leakGracePeriod" ValueKind::Duration(Span { zero: true, none: true, short: 300, ..span(1,
         WEEK) }), "null", live, Some("leak-grace-period"),
         "How long an address must remain leaked before it is released. With 0s, leaks are \
          released only on deleted nodes. If null, the value comes from \
@@ -190,7 +190,8 @@ keys! {
     "metrics.lowRoom" ValueKind::Whole(1, 1000), "10", live, None,
         "A node that can get fewer addresses than this is reported as running out of addresses.";
     "log.level" ValueKind::LogLevel, "info", live, Some("log-level"),
-        "Log level (error, warn, info, debug or trace), or `tracing` filter directives.";
+        "Log level (error, warn, info, debug or trace), or `tracing` filter directives. The audit \
+         trail needs info.";
     "log.format" ValueKind::OneOf(&["text", "json"]), "text", restart, Some("log-format"),
         "Log format.";
     "log.tenancies" ValueKind::Flag, "false", restart, Some("log-tenancies"),
