@@ -266,6 +266,9 @@ impl Pseudonyms {
         let is_hash = is_load_balancer || id.contains(".vmi._");
         if is_hash || is_windows_handle(id) || container_of_handle(id).is_some() {
             id.into()
+        } else if let Some((network, _)) = id.split_once(".vmi.") {
+            // The handle stays that of a VM whose name is unknown.
+            format!("{network}.vmi.{}", self.name("handle", id))
         } else {
             self.name("handle", id)
         }
