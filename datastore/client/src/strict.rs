@@ -62,9 +62,9 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn write_is_repeated_only_if_it_was_refused_for_a_field_that_may_be_dropped() {
         const STRICT: &str = "PUT /b?fieldValidation=Strict";
-        let too_old = StoreError::Invalid(
-            "IPAMBlock has no field releasedAt, which needs the CRDs of Calico v3.33 or later"
-                .into(),
+        let too_old = denied_write(
+            http::StatusCode::BAD_REQUEST,
+            "IPAMBlock has no field releasedAt, which needs the CRDs of Calico v3.33 or later",
         );
         for (code, text, result, sent) in [
             (200, "unknown field", Ok(200), &[STRICT][..]),
