@@ -17,6 +17,7 @@ mod overlaps;
 mod pods;
 mod pools;
 mod read;
+mod reservations;
 mod rows;
 pub(crate) mod scope;
 mod services;

@@ -18,6 +18,7 @@ mod permit;
 mod pool_modes;
 mod predictions;
 mod random_clusters;
+mod reservations;
 mod restarts;
 mod room;
 mod rows;

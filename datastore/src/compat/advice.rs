@@ -33,7 +33,8 @@ pub fn advice(kind: FindingKind) -> &'static str {
         }
         FindingKind::BlockInvalid => "check which program writes the block: its content is invalid",
         FindingKind::BadObject => {
-            "correct the object with `kubectl edit`; until then, nothing related to it is released"
+            "correct the object with `kubectl edit`; while it cannot be decoded, nothing \
+             related to it is released"
         }
         FindingKind::UsedUnallocated => {
             "run `ipamctl adopt` before any pod is restarted: another pod may receive the same \

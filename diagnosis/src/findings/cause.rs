@@ -4,7 +4,9 @@ use std::net::IpAddr;
 
 use ipam::audit::{AnyFinding, AnyFindingKind, FindingKind};
 use ipam::model::BlockKind;
+use ipam::model::ReservationKind;
 use ipam::pools::Family;
+use ipam::store::Kind as _;
 use ipam::store::Kind as _;
 
 use super::{Remedies, is_problem};
@@ -57,6 +59,8 @@ pub(super) enum Cause {
     DisabledPool(String),
     OutsidePools,
     PoolUnusable,
+    /// A reservation can be decoded, but Calico cannot parse one of its entries.
+    InvalidReservation,
     BadObject,
     SandboxesLeft,
     NodeNameUnknown,
@@ -120,6 +124,12 @@ impl Remedies<'_> {
         }
     }
 
+    fn is_of_decoded_reservation(&self, finding: &AnyFinding) -> bool {
+        let undecodable = &self.facts.cache.holds.reservations;
+        finding.object.kind == ReservationKind::NAME
+            && !undecodable.contains_key(&finding.object.name)
+    }
+
     fn basic_cause(&self, kind: FindingKind, finding: &AnyFinding) -> Cause {
         use FindingKind::*;
         match kind {
@@ -136,6 +146,7 @@ impl Remedies<'_> {
             | BlockUnownedEmpty => self.cause_in_index(finding),
             BlocksOverlap => Cause::BlocksOverlap,
             BlockInvalid => Cause::BlockInvalid,
+            BadObject if self.is_of_decoded_reservation(finding) => Cause::InvalidReservation,
             BadObject => Cause::BadObject,
             ReservedAllocated => Cause::ReservedAllocated,
             UsedUnallocated => Cause::Unallocated,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use ipam::audit::{AnyFinding, AnyFindingKind, FindingKind};
+use ipam::audit::{AnyFinding, AnyFindingKind, FindingKind, ObjectName};
 use ipam_objects::wire::stored_kinds;
 
 use super::Remedies;
@@ -118,7 +118,14 @@ impl Remedies<'_> {
                      cannot be changed";
                 edit_pool(&self.facts, pool, text)
             })),
-            Cause::BadObject => first_steps(findings.iter().map(|finding| self.edit(finding))),
+            Cause::InvalidReservation => self.edit_each(
+                findings,
+                "write each entry as one address or CIDR, without leading zeros",
+            ),
+            Cause::BadObject => self.edit_each(
+                findings,
+                "correct the object. Until you do, no address related to the object is released",
+            ),
             Cause::SandboxesLeft => {
                 first_steps(findings.iter().flat_map(|f| &f.pods).map(describe))
             }
@@ -241,21 +248,25 @@ impl Remedies<'_> {
         steps
     }
 
-    fn edit(&self, finding: &AnyFinding) -> Step {
-        let kind = finding.object.kind.as_str();
+    fn edit_each(&self, findings: &[&AnyFinding], text: &str) -> Vec<Step> {
+        let objects: BTreeSet<_> = findings.iter().map(|finding| &finding.object).collect();
+        first_steps(objects.into_iter().map(|object| self.edit(object, text)))
+    }
+
+    fn edit(&self, object: &ObjectName, text: &str) -> Step {
+        let kind = object.kind.as_str();
         let mut stored = stored_kinds(self.facts.group).into_iter();
         let resource = match stored.find(|(name, _)| *name == kind) {
             Some((_, plural)) => self.facts.resource(plural),
             None => kind.to_lowercase(),
         };
         let edit = changes::edit().value(resource);
-        let text = "correct the object. Until you do, no address related to the object is released";
-        match finding.object.name.split_once('/') {
-            _ if finding.object.name.ends_with('?') => Step::say(text),
+        match object.name.split_once('/') {
+            _ if object.name.ends_with('?') => Step::say(text),
             Some((namespace, name)) => {
                 Step::run(text, edit.words("-n").value(namespace).value(name))
             }
-            None => Step::run(text, edit.value(&finding.object.name)),
+            None => Step::run(text, edit.value(&object.name)),
         }
     }
 }

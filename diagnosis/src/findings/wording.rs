@@ -208,6 +208,13 @@ fn wording(cause: &Cause) -> Option<Wording> {
             "pool cannot assign addresses",
             "pools cannot assign addresses"
         ),
+        Cause::InvalidReservation => wording!(
+            BadObject,
+            Pools,
+            Risk,
+            "reservation has an invalid entry",
+            "reservations have invalid entries"
+        ),
         Cause::BadObject => wording!(
             BadObject,
             Conflicts,

@@ -168,7 +168,7 @@ problem_kinds! {
     Leaks = "leaks",
     /// A Service no longer uses its allocated address.
     ServiceGone = "service-gone",
-    /// An object cannot be decoded.
+    /// An object cannot be decoded, or a reservation has an invalid entry.
     BadObject = "bad-object",
     /// A block has invalid content.
     BlockInvalid = "block-invalid",

@@ -81,7 +81,7 @@ kinds! {
     BlocksOverlap = "blocks-overlap", Error;
     /// A block contains invalid data, but is still usable.
     BlockInvalid = "block-invalid", Warning;
-    /// An object cannot be decoded, so everything that it may refer to is left unchanged.
+    /// An object cannot be decoded, or a reservation has an entry that Calico cannot parse.
     BadObject = "bad-object", Error;
     /// A reserved address is allocated. This is normal if the address was allocated before the
     /// reservation was created.

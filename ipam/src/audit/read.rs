@@ -11,6 +11,7 @@ use ipam_accounting::set::{AddrSet, Ranges};
 use super::again::WantedRows;
 use super::finding::{Finding, FindingKind, ObjectName, SubjectRow};
 use super::handles::HandleTable;
+use super::reservations::invalid_entries;
 use super::rows::{AffinityTable, BlockTable, ReleasedEntry};
 use super::unclear::{MissingKinds, Unclear};
 use crate::capacity::{AssignmentRows, Capacity, without_owners};
@@ -259,6 +260,9 @@ async fn read_reservations<S: Datastore>(
         Err(StoreError::NotServed(_)) => {}
         Err(e) => return Err(e),
     }
+    reading
+        .findings
+        .extend(rows.iter().flat_map(invalid_entries));
     Ok(rows)
 }
 
