@@ -22,6 +22,7 @@ mod reservations;
 mod restarts;
 mod room;
 mod rows;
+mod sandboxes;
 mod screen;
 mod selectors;
 mod services;

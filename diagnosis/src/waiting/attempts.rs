@@ -12,6 +12,7 @@ use ipam_accounting::facts::VmId;
 use ipam_accounting::launchers::{LAUNCHER, is_launcher_of};
 use ipam_objects::capabilities::Feature;
 use ipam_objects::requests::{POOLS, PodGroup, PodRequest};
+use ipnet::IpNet;
 
 use super::Pod;
 use super::cause::{Cause, NoAddress, PerPod, Uncertainty};
@@ -45,6 +46,7 @@ pub(super) enum Tried {
 /// cluster. The addresses stay assigned, so that several pods compete as they do in a cluster.
 pub(super) struct Attempts<'a> {
     facts: &'a Facts<'a>,
+    forecast: &'a Forecast<'a>,
     requests: Requests<'a>,
     /// The objects before the first assignment.
     pub before: Capacity,
@@ -60,6 +62,7 @@ pub(super) struct Attempts<'a> {
     doubt: Option<Doubt>,
     machines: OnceCell<Vec<(VmId, IpAddr)>>,
     orphans: OnceCell<Vec<OrphanHandle<'a>>>,
+    full_pools: OnceCell<Vec<IpNet>>,
 }
 
 /// Something that is unknown about Calico.
@@ -109,6 +112,7 @@ impl<'a> Attempts<'a> {
         }
         Self {
             facts,
+            forecast,
             requests,
             before: capacity.clone(),
             placement: Placement::new(capacity.clone(), Default::default(), facts.observed_at()),
@@ -120,6 +124,7 @@ impl<'a> Attempts<'a> {
             doubt: Doubt::new(facts, capacity),
             machines: OnceCell::new(),
             orphans: OnceCell::new(),
+            full_pools: OnceCell::new(),
         }
     }
 
@@ -128,6 +133,7 @@ impl<'a> Attempts<'a> {
         let attempts = self.facts.cache.start_attempts(pod.id);
         if attempts > 1 {
             return Tried::Other(Cause::SandboxesLeft {
+                is_deadlocked: self.is_deadlocked(pod),
                 attempts: PerPod(attempts),
                 refusal: PerPod(self.refusal_now(pod)),
             });
@@ -163,6 +169,31 @@ impl<'a> Attempts<'a> {
             }
         }
         self.assign(pod, self.needs(pod))
+    }
+
+    /// Returns whether the sandboxes of a pod hold addresses of a full pool, and none is a leak. That
+    /// lasts, because only the address of a later sandbox would show that they were abandoned.
+    fn is_deadlocked(&self, pod: &Pod<'_>) -> bool {
+        let cache = self.facts.cache;
+        let allocations = cache.pod_allocations(pod.id);
+        if allocations
+            .iter()
+            .any(|at| self.forecast.leak(*at).is_some())
+        {
+            return false;
+        }
+        let full_pools = self.full_pools.get_or_init(|| {
+            cache
+                .tracker
+                .pools()
+                .filter(|(_, pool, _)| self.facts.pool_counts(*pool).available == 0)
+                .filter_map(|(_, _, cidr)| cidr)
+                .collect()
+        });
+        allocations
+            .iter()
+            .filter_map(|at| cache.block(at.block))
+            .any(|block| full_pools.iter().any(|pool| pool.contains(&block.cidr)))
     }
 
     /// Returns whether calico-node has not started for a pod. The Event that says so expires, but

@@ -70,6 +70,8 @@ pub(super) enum Cause {
     OldSandbox(IpAddr),
     /// So many failed sandboxes still hold their addresses. `refusal` is what the next would meet.
     SandboxesLeft {
+        /// Whether they have filled a pool, and none of their addresses is a leak.
+        is_deadlocked: bool,
         attempts: PerPod<usize>,
         refusal: PerPod<Option<NoAddress>>,
     },

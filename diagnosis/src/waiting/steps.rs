@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 
 use chrono::TimeDelta;
+use ipam_accounting::Time;
 use ipam_accounting::launchers::LAUNCHER;
 use ipam_objects::requests::ADDRESSES;
 use ipam_objects::text::to_rfc3339;
@@ -74,16 +75,21 @@ impl Cause {
             Self::MachineHandleLeft { .. } => delete_handle_of_machine(facts),
             Self::FixedAddress { ip, obstacle } => obstacle.steps(facts, forecast, pod, *ip),
             Self::OldSandbox(ip) => release_old_sandbox(facts, pod, *ip),
-            Self::SandboxesLeft { .. } => vec![
-                describe(
+            Self::SandboxesLeft { is_deadlocked, .. } => {
+                let mut steps = vec![describe(
                     pod,
                     "check the pod's Events to find out why its sandbox fails",
-                ),
-                explain(
-                    "see which addresses can be released",
-                    format!("pod/{}/{}", pod.namespace, pod.name),
-                ),
-            ],
+                )];
+                if *is_deadlocked {
+                    steps.extend(release_all_sandboxes(facts, pod));
+                } else {
+                    steps.push(explain(
+                        "see which addresses can be released",
+                        format!("pod/{}/{}", pod.namespace, pod.name),
+                    ));
+                }
+                steps
+            }
             Self::Stalled { .. } => vec![
                 read_events(pod),
                 Step::see(
@@ -263,29 +269,62 @@ fn release_old_sandbox(facts: &Facts<'_>, pod: &Pod<'_>, ip: IpAddr) -> Vec<Step
     if pod.is_first_start() && pod.failure().is_none() {
         delete = delete.after_checking("the pod's Events report a failed sandbox");
     }
-    let name_is_free_at = facts
+    let allocated = facts
         .cache
         .allocations_at(ip)
-        .find_map(|(_, _, slot)| slot.recorded())
+        .find_map(|(_, _, slot)| slot.recorded());
+    vec![
+        delete.after_checking(recreation_condition(facts, allocated)),
+        release_leaks(
+            facts,
+            pod,
+            "release the address, which becomes a leak when the pod is deleted",
+        ),
+    ]
+}
+
+/// Returns the steps that free the addresses of all sandboxes of a pod.
+fn release_all_sandboxes(facts: &Facts<'_>, pod: &Pod<'_>) -> [Step; 2] {
+    let last_allocated = facts
+        .cache
+        .pod_allocations(pod.id)
+        .iter()
+        .filter_map(|at| facts.cache.slot(*at))
+        .filter_map(|(_, slot)| slot.recorded())
+        .max();
+    let delete = "fix that cause, and delete the pod. A bare pod is not recreated automatically";
+    [
+        end_pod(pod, delete).after_checking(recreation_condition(facts, last_allocated)),
+        release_leaks(
+            facts,
+            pod,
+            "release the addresses, which become leaks when the pod is deleted",
+        ),
+    ]
+}
+
+/// Returns the condition for deleting a pod in order to free an address that was `allocated` then.
+fn recreation_condition(facts: &Facts<'_>, allocated: Option<Time>) -> String {
+    let name_is_free_at = allocated
         .and_then(|at| at.checked_add_signed(RECREATED_AFTER))
         .filter(|from| *from > facts.now);
     let is_recreated = "the pod will be recreated, either by a controller or by you";
-    delete = delete.after_checking(match name_is_free_at {
+    match name_is_free_at {
         Some(from) => format!(
             "{is_recreated}. The new pod must not reuse the name before {}, or the old allocation \
              will count as belonging to the new pod",
             to_rfc3339(from)
         ),
         None => is_recreated.into(),
-    });
+    }
+}
+
+/// Returns the step that releases the leaks of a pod's namespace on its node.
+fn release_leaks(facts: &Facts<'_>, pod: &Pod<'_>, text: &str) -> Step {
     let release = Forecast::release_all()
         .words("-n")
         .value(pod.namespace)
         .words("--node")
         .value(facts.cache.node_text(pod.node));
-    let release = Step::run(
-        "release the address, which becomes a leak when the pod is deleted",
-        release,
-    );
-    vec![delete, facts.release_guard().apply(release)]
+    facts.release_guard().apply(Step::run(text, release))
 }

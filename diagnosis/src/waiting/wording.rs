@@ -126,6 +126,7 @@ impl Cause {
             Self::SandboxesLeft {
                 attempts: PerPod(attempts),
                 refusal: PerPod(refusal),
+                ..
             } => sandboxes_left(*attempts, refusal.as_ref()),
             Self::ReadsLockedGroup => Wording::alike(
                 "the CNI plugin reported a locked datastore. Unless the datastore was just \
