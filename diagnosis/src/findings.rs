@@ -7,6 +7,7 @@ mod overlaps;
 mod reservations;
 mod restarts;
 mod room;
+mod services;
 mod steps;
 mod wording;
 
@@ -18,6 +19,7 @@ use ipam::pools::Family;
 
 use self::cause::Cause;
 use self::room::RoomRemedies;
+use self::services::AllocationsByService;
 use crate::cut_off::LostTunnels;
 use crate::placement::FAMILIES;
 use crate::restarts::Restarts;
@@ -60,6 +62,7 @@ pub struct Remedies<'a> {
     advice: OnceCell<Option<RoomAdvice<'a>>>,
     room: OnceCell<RoomRemedies<'a>>,
     lost_tunnels: OnceCell<Vec<LostTunnels<'a>>>,
+    services: OnceCell<AllocationsByService<'a>>,
     /// The blocks whose pods a stale affinity may cut off.
     blackholed: OnceCell<BTreeSet<ipnet::IpNet>>,
     /// The steps that restore the traffic for a cause. Thousands of findings may need the same.
@@ -83,6 +86,7 @@ impl<'a> Remedies<'a> {
             advice: OnceCell::new(),
             room: OnceCell::new(),
             lost_tunnels: OnceCell::new(),
+            services: OnceCell::new(),
             blackholed: OnceCell::new(),
             cures: RefCell::default(),
         };

@@ -6,7 +6,7 @@ use ipam::audit::{AnyFinding, AnyFindingKind, FindingKind, ObjectName};
 use ipam_objects::wire::stored_kinds;
 
 use super::Remedies;
-use super::cause::{Cause, address};
+use super::cause::Cause;
 use crate::calico_node::restart_calico;
 use crate::restarts::Restart;
 use crate::room::require_strict_affinity;
@@ -15,7 +15,7 @@ use crate::trial::{Trial, edit_pool};
 use crate::{Affected, Command, Lock, Step, changes, cut_off, runbooks};
 
 /// Maximum number of addresses or nodes in one command.
-const MAX_NAMES: usize = 10;
+pub(super) const MAX_NAMES: usize = 10;
 
 /// Returns the names of the objects that findings are about, each once.
 fn names<'f>(findings: &[&'f AnyFinding]) -> BTreeSet<&'f str> {
@@ -151,7 +151,7 @@ impl Remedies<'_> {
                  them or while an address in their block is in use",
             )],
             Cause::TunnelLeft => self.release_tunnel_addresses(findings),
-            Cause::ServiceGone => release_unowned(findings),
+            Cause::ServiceGone => self.release_unowned(findings),
             Cause::NodeNotReady => vec![Step::run(
                 "find out why the node is not ready",
                 Command::kubectl("describe node").values(names(findings).iter().take(MAX_NAMES)),
@@ -302,23 +302,6 @@ fn free_node_addresses(findings: &[&AnyFinding]) -> Vec<Step> {
     steps.extend(restart_calico(
         names(&stuck),
         "lets calico-node start now that the conflict is gone",
-    ));
-    steps
-}
-
-fn release_unowned(findings: &[&AnyFinding]) -> Vec<Step> {
-    let ips: Vec<_> = findings.iter().copied().filter_map(address).collect();
-    let mut steps = first_steps(ips.chunks(MAX_NAMES).map(|ips| {
-        Step::run(
-            "release the addresses manually. The `loadbalancer` controller of \
-             calico-kube-controllers normally does this when it is running",
-            changes::release().words("--unowned").values(ips),
-        )
-    }));
-    steps.push(Step::see(
-        "after the release, restart calico-kube-controllers. Otherwise, a recreated Service keeps \
-         losing its address",
-        runbooks::SERVICES,
     ));
     steps
 }

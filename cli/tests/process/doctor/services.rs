@@ -6,6 +6,7 @@ use serde_json::json;
 use super::doctor;
 use super::rows::with_balancers;
 use crate::drain::{commands, printed_plan};
+use crate::support::cluster::printed;
 use crate::support::fixtures::roomy;
 use crate::support::simulated::listed;
 use crate::support::wording::wording;
@@ -112,4 +113,53 @@ fn drain_leaves_the_empty_blocks_of_load_balancers_to_calicoctl() {
     printed_plan(&listed(Some(&without_block), drain).0)
         .suggests(&["kubectl delete"])
         .omits(&[calicoctl]);
+}
+
+/// Returns the Service `s0`, which reports 192.0.2.0 and also holds 192.0.2.1, since these minutes.
+fn recreated(minutes: [Option<u8>; 2]) -> Cluster {
+    let entries = minutes.map(|minute| {
+        let mut owner = json!({"namespace": "ns", "service": "s0", "type": "LoadBalancer"});
+        if let Some(minute) = minute {
+            owner["timestamp"] = json!(format!("2026-11-29 19:{minute:02}:00 +0000 UTC"));
+        }
+        json!({"secondary": owner})
+    });
+    let cluster = with_balancers(2, json!({})).spec(json!({"attributes": entries}));
+    without(cluster, "s1")
+}
+
+fn without(mut cluster: Cluster, name: &str) -> Cluster {
+    cluster
+        .0
+        .retain(|object| object["metadata"]["name"] != name);
+    cluster
+}
+
+#[test]
+fn only_an_older_address_of_a_recreated_service_is_to_be_released() {
+    let wording = wording!();
+    let newer = [Some(1), Some(2)];
+    doctor(&recreated(newer))
+        .reports(&["service-gone"])
+        .worded(&wording);
+    for command in ["doctor", "check"] {
+        printed(&recreated([Some(2), Some(1)]), command)
+            .suggests(&["release --unowned 192.0.2.1"])
+            .omits(&["192.0.2.0"]);
+        for minutes in [newer, [Some(1), Some(1)], [Some(1), None], [None, Some(1)]] {
+            printed(&recreated(minutes), command)
+                .never_suggests(&["--unowned"])
+                .mentions(&[RUNBOOK]);
+        }
+        printed(&without(recreated(newer), "s0"), command)
+            .suggests(&["release --unowned 192.0.2.0 192.0.2.1"]);
+    }
+}
+
+#[test]
+fn the_only_allocation_of_a_service_that_reports_another_address_is_to_be_released() {
+    let mut cluster = with_balancers(1, json!({}));
+    let service = cluster.0.iter_mut().find(|o| o["metadata"]["name"] == "s0");
+    service.expect("exists")["status"]["loadBalancer"]["ingress"] = json!([{"ip": "198.51.100.1"}]);
+    doctor(&cluster).suggests(&["release --unowned 192.0.2.0"]);
 }
