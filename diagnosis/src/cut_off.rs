@@ -23,7 +23,9 @@ use crate::{Facts, Step, runbooks};
 
 pub(crate) use self::affinities::{announced_affinity, condition_of_replacement};
 pub use self::tunnels::needed_vxlan_tunnels;
-pub(crate) use self::tunnels::{LostTunnels, VxlanPools, nodes_without_tunnel, vxlan_tunnel};
+pub(crate) use self::tunnels::{
+    LastTunnelPool, LostTunnels, OverlayPools, nodes_without_tunnel, vxlan_tunnel,
+};
 
 pub(crate) const UNREACHABLE: &str = "may be unreachable from other nodes";
 

@@ -8,6 +8,7 @@
 //! * The verdict is safe only if the pool is disabled, nothing holds, reports or requests one of its
 //!   addresses, and everything that could show the opposite was read and decoded.
 //! * It is not safe if all remaining pools of the same encapsulation and family lack a mode.
+//! * It is not safe if the pool is a node's last one for tunnels that the pods of another pool need.
 //! * No command that disables the pool or restarts a pod is printed while other pools lack room
 //!   or would assign addresses that are in use, or while pods hang for an unknown reason.
 //! * No step replaces a pod that the guard of `doctor` would keep.
@@ -34,7 +35,7 @@ use self::residents::Residents;
 pub use self::residents::{Remedy, Resident, Templates};
 pub use self::room::Elsewhere;
 pub use self::steps::{Stage, WayBack};
-use crate::cut_off::LostTunnels;
+use crate::cut_off::{LastTunnelPool, LostTunnels};
 use crate::placement::UnfitPool;
 use crate::trial::Trial;
 use crate::{Affected, Facts, pool_modes};
@@ -65,7 +66,7 @@ pub struct DrainInput<'a> {
 pub enum DrainVerdict {
     /// The pool can be deleted.
     Safe,
-    /// The pool is enabled, something uses or requests it, or the remaining pools lack a mode.
+    /// The pool is enabled, something uses or requests it, or the remaining pools cannot replace it.
     Unsafe,
     /// Nothing is known to use the pool, but objects are missing or cannot be decoded.
     Unknown,
@@ -123,6 +124,12 @@ impl Drain {
             .into_iter()
             .find(|lost| lost.may_need(&input.facts, &pool.name));
         let mut reasons = reasons(&pool, &residents);
+        let last_tunnel_pool = if residents.addresses == 0 && lost_tunnels.is_none() {
+            LastTunnelPool::find(&input.facts, &pool.name, pool.family())
+        } else {
+            None
+        };
+        reasons.extend(last_tunnel_pool.as_ref().map(LastTunnelPool::reason));
         if !incomplete.is_empty() {
             reasons.push(format!(
                 "no other pool with this encapsulation states both ipipMode and vxlanMode ({})",
@@ -165,6 +172,7 @@ impl Drain {
             trial: &trial,
             incomplete: &incomplete,
             lost_tunnels,
+            last_tunnel_pool,
             hanging: &hanging::hanging_pods(input, &pool),
         };
         let has_moves = room.is_some();

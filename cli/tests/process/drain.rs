@@ -8,6 +8,7 @@ mod planned_pools;
 mod races;
 mod replacements;
 mod stops;
+mod tunnels;
 
 use ipam_tests::lab::cluster::{Cluster, annotated};
 use serde_json::{Value, json};

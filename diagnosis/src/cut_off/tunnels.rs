@@ -1,4 +1,9 @@
-//! Nodes that have no pool for the address of their VXLAN tunnel.
+//! Nodes that have no pool for the address of their tunnel.
+//!
+//! With VXLAN, that cuts their pods off at once. An IP-in-IP tunnel keeps working with its former
+//! address, so only [`last_pool`] looks at those.
+
+mod last_pool;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,6 +19,7 @@ use ipam_inspect::tunnel_pools;
 use ipam_objects::capabilities::{Capabilities, closes_deleting_pools};
 use ipnet::IpNet;
 
+pub(crate) use self::last_pool::LastTunnelPool;
 use super::{UNREACHABLE, pod_at};
 use crate::facts::cidrs_of;
 use crate::need::is_unwanted;
@@ -30,10 +36,41 @@ pub(crate) fn vxlan_tunnel(family: Family) -> usize {
     }
 }
 
-/// The VXLAN pools of a family, as they are or after some changes.
-pub(crate) struct VxlanPools<'m> {
+#[derive(Clone, Copy)]
+enum Encapsulation {
+    Ipip,
+    Vxlan,
+}
+
+impl Encapsulation {
+    fn pools(self, modes: &TunnelPools) -> &BTreeSet<String> {
+        match self {
+            Self::Ipip => &modes.ipip,
+            Self::Vxlan => &modes.vxlan,
+        }
+    }
+
+    /// Returns the index of the tunnel, like [`vxlan_tunnel`]; `None` if the family has none.
+    fn tunnel(self, family: Family) -> Option<usize> {
+        match (self, family) {
+            (Self::Ipip, Family::V4) => Some(0),
+            (Self::Ipip, Family::V6) => None,
+            (Self::Vxlan, _) => Some(vxlan_tunnel(family)),
+        }
+    }
+
+    fn name(self) -> &'static str {
+        match self {
+            Self::Ipip => "IP-in-IP",
+            Self::Vxlan => "VXLAN",
+        }
+    }
+}
+
+/// The pools of one encapsulation and family, as they are or after some changes.
+pub(crate) struct OverlayPools<'m> {
     modes: &'m TunnelPools,
-    family: Family,
+    tunnel: usize,
     /// The ranges of all of them, enabled or not.
     ranges: Vec<IpNet>,
     /// The enabled ones that allow tunnels.
@@ -42,17 +79,28 @@ pub(crate) struct VxlanPools<'m> {
     serves_pods: bool,
 }
 
-impl<'m> VxlanPools<'m> {
-    /// Finds them among `pools`, whose encapsulation is in `modes`. Returns `None` if there is none.
-    pub(crate) fn new(
+impl<'m> OverlayPools<'m> {
+    /// Finds the VXLAN pools among `pools`, whose encapsulation is in `modes`. Returns `None` if
+    /// there is none.
+    pub(crate) fn vxlan(
         calico: &Capabilities,
         pools: &[Row<PoolKind>],
         modes: &'m TunnelPools,
         family: Family,
     ) -> Option<Self> {
+        Self::new(calico, pools, modes, family, Encapsulation::Vxlan)
+    }
+
+    fn new(
+        calico: &Capabilities,
+        pools: &[Row<PoolKind>],
+        modes: &'m TunnelPools,
+        family: Family,
+        encapsulation: Encapsulation,
+    ) -> Option<Self> {
         let mut rows: Vec<_> = pools
             .iter()
-            .filter(|row| modes.vxlan.contains(&row.key))
+            .filter(|row| encapsulation.pools(modes).contains(&row.key))
             .filter(|row| row.value.cidr.clone().map(Family::of) == Ok(family))
             .cloned()
             .collect();
@@ -70,7 +118,7 @@ impl<'m> VxlanPools<'m> {
         open.retain(|pool| pool.pool.allows(Use::Tunnel) && pool.node_selector.is_ok());
         Some(Self {
             modes,
-            family,
+            tunnel: encapsulation.tunnel(family)?,
             ranges: cidrs_of(&rows),
             for_tunnels: open,
             serves_pods,
@@ -79,11 +127,10 @@ impl<'m> VxlanPools<'m> {
 
     /// Returns the pools from which a node can take the address of its tunnel.
     pub(crate) fn of_node(&self, host: &Host) -> impl Iterator<Item = &Enabled> {
-        let tunnel = vxlan_tunnel(self.family);
         self.for_tunnels.iter().filter(move |pool| {
             let offered = self
                 .modes
-                .of_node(tunnel, [*pool], &host.labels, host.wireguard);
+                .of_node(self.tunnel, [*pool], &host.labels, host.wireguard);
             !offered.is_empty()
         })
     }
@@ -102,8 +149,13 @@ impl<'m> VxlanPools<'m> {
 
     /// Returns whether a pod has or can get an address in one of them.
     pub(crate) fn are_needed(&self, cache: &Inventory) -> bool {
-        let has_pods = |node| self.pods_on(cache, node).next().is_some();
-        self.serves_pods || cache.live_nodes().any(has_pods)
+        self.serves_pods || self.have_pods(cache)
+    }
+
+    fn have_pods(&self, cache: &Inventory) -> bool {
+        cache
+            .live_nodes()
+            .any(|node| self.pods_on(cache, node).next().is_some())
     }
 
     /// Returns the pods of a node that have an address in one of them.
@@ -126,9 +178,9 @@ pub fn needed_vxlan_tunnels(
 ) -> Vec<usize> {
     FAMILIES
         .into_iter()
-        .filter_map(|family| VxlanPools::new(calico, pools, modes, family))
+        .filter_map(|family| OverlayPools::vxlan(calico, pools, modes, family))
         .filter(|vxlan| vxlan.are_needed(cache))
-        .map(|vxlan| vxlan_tunnel(vxlan.family))
+        .map(|vxlan| vxlan.tunnel)
         .collect()
 }
 
@@ -141,7 +193,7 @@ pub(crate) fn nodes_without_tunnel(
 ) -> BTreeSet<(NodeId, Family)> {
     let mut nodes = BTreeSet::new();
     for family in FAMILIES {
-        let Some(vxlan) = VxlanPools::new(facts.calico, pools, modes, family) else {
+        let Some(vxlan) = OverlayPools::vxlan(facts.calico, pools, modes, family) else {
             continue;
         };
         let all = facts.cache.live_nodes();
@@ -179,11 +231,11 @@ impl<'a> LostTunnels<'a> {
     pub(crate) fn find(facts: &Facts<'a>, family: Family) -> Vec<Self> {
         let cache = facts.cache;
         let modes = tunnel_pools(facts.pools).unwrap_or_default();
-        let vxlan = VxlanPools::new(facts.calico, facts.pools, &modes, family);
+        let vxlan = OverlayPools::vxlan(facts.calico, facts.pools, &modes, family);
         let Some(vxlan) = vxlan.filter(|_| !cache.holds.unknown_pools) else {
             return Vec::new();
         };
-        let closed = closed_for_tunnels(facts, &modes, family);
+        let closed = closed_for_tunnels(facts, &modes.vxlan, family);
         let mut by_pool = BTreeMap::new();
         for node in cache.live_nodes() {
             let host = Host::of(cache, node);
@@ -288,18 +340,18 @@ impl<'a> LostTunnels<'a> {
     }
 }
 
-/// Returns the VXLAN pools that allow tunnels but give them no address, each with a selector of the
+/// Returns those of `pools` that allow tunnels but give them no address, each with a selector of the
 /// nodes that it may have served. A pool that selects no node comes last, because pods may request it
 /// by name, and before it one without blocks, which may only stand for another network.
 fn closed_for_tunnels<'a>(
     facts: &Facts<'a>,
-    modes: &TunnelPools,
+    pools: &BTreeSet<String>,
     family: Family,
 ) -> Vec<(ClosedPool<'a>, Selector)> {
     let mut rows: Vec<_> = facts
         .pools
         .iter()
-        .filter(|row| modes.vxlan.contains(&row.key) && row.value.allows(Use::Tunnel))
+        .filter(|row| pools.contains(&row.key) && row.value.allows(Use::Tunnel))
         .filter(|row| row.value.cidr.clone().map(Family::of) == Ok(family))
         .collect();
     let has_blocks = |cidr: &IpNet| facts.has_blocks(*cidr);

@@ -14,7 +14,7 @@ use super::pool::Drained;
 use super::residents::{Remedy, Resident, Residents};
 use super::room::Elsewhere;
 use crate::calico_node::DaemonSet;
-use crate::cut_off::LostTunnels;
+use crate::cut_off::{LastTunnelPool, LostTunnels};
 use crate::drain::DrainInput;
 use crate::pool_modes::{self, Incomplete};
 use crate::trial::{Refusal, Trial};
@@ -92,6 +92,7 @@ pub(super) struct Plan<'a> {
     /// The pools that need their missing mode before the deletion.
     pub incomplete: &'a [Incomplete<'a>],
     pub lost_tunnels: Option<LostTunnels<'a>>,
+    pub last_tunnel_pool: Option<LastTunnelPool>,
     /// Pods that get no address for an unknown reason, as `namespace/name`.
     pub hanging: &'a [&'a str],
 }
@@ -151,6 +152,10 @@ impl<'a> Plan<'a> {
     }
 
     fn restore_tunnels(&self) -> Option<Stage> {
+        if let Some(last) = &self.last_tunnel_pool {
+            let why = "A node without a tunnel address may not reach the pods of other nodes.";
+            return Some(Stage::from_steps(why, &[last.step()], ""));
+        }
         let impact = sentence(&self.lost_tunnels.as_ref()?.impact());
         let add = Step::see(
             "first add a VXLAN pool that allows tunnels",

@@ -11,7 +11,7 @@ use ipam_inspect::tunnel_pools;
 use ipnet::IpNet;
 
 use super::{Change, Loser, Trial, model_of};
-use crate::cut_off::{VxlanPools, vxlan_tunnel};
+use crate::cut_off::{OverlayPools, vxlan_tunnel};
 use crate::placement::{FAMILIES, Host, Placement, Shortfall};
 
 /// The tunnel of a node that loses a pool.
@@ -54,8 +54,8 @@ impl Trial<'_> {
         let copy_after = self.after(change.clone()).copy();
         let mut losers = Vec::new();
         for family in FAMILIES {
-            let before = VxlanPools::new(facts.calico, copy_before.pool_rows(), &modes, family);
-            let after = VxlanPools::new(facts.calico, copy_after.pool_rows(), &modes, family);
+            let before = OverlayPools::vxlan(facts.calico, copy_before.pool_rows(), &modes, family);
+            let after = OverlayPools::vxlan(facts.calico, copy_after.pool_rows(), &modes, family);
             if let Some((before, after)) = before.zip(after)
                 && after.are_needed(facts.cache)
             {
@@ -68,7 +68,12 @@ impl Trial<'_> {
 
     /// Returns the tunnels that need a new address, because the `closed` pools give way to those
     /// that are `left`.
-    fn moves(&self, family: Family, closed: &VxlanPools<'_>, left: &VxlanPools<'_>) -> Vec<Move> {
+    fn moves(
+        &self,
+        family: Family,
+        closed: &OverlayPools<'_>,
+        left: &OverlayPools<'_>,
+    ) -> Vec<Move> {
         let cache = self.facts().cache;
         let mut moves = Vec::new();
         for node in cache.live_nodes() {
