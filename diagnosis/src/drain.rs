@@ -184,6 +184,7 @@ impl Drain {
             DrainVerdict::Unknown => Vec::new(),
             DrainVerdict::Unsafe => plan.drain(&mut room),
         };
+        room.sum_up_shortfalls();
         reasons.extend(doubts.iter().chain(&unseen).map(ToString::to_string));
         reasons.extend(input.templates.doubt.clone());
         Ok(Self {

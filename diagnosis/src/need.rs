@@ -56,6 +56,16 @@ impl Tight {
     }
 }
 
+/// Returns the labels of a namespace if a pool selects by them, and otherwise none, so that the pods
+/// of all namespaces have equal needs and can be placed together.
+pub(crate) fn relevant_labels(pools: &[Row<PoolKind>], labels: Option<&Labels>) -> Labels {
+    let selects = |row: &Row<PoolKind>| !row.value.namespace_selector.is_empty();
+    match labels {
+        Some(labels) if pools.iter().any(selects) => labels.clone(),
+        _ => Labels::default(),
+    }
+}
+
 /// Returns the index of a family in an array with an entry for each.
 pub(crate) fn index_of(family: Family) -> usize {
     usize::from(family == Family::V6)

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use ipam::audit::{AnyFinding, AnyFindingKind, FindingKind, audit_pools};
 use ipam::capacity::Capacity;
 use ipam::pools::{Enabled, Family, Use, enabled};
-use ipam::selector::Labels;
 use ipam_inspect::named_pools::cidrs_of_pools;
 use ipam_objects::requests::PodRequest;
 use ipnet::IpNet;
@@ -14,7 +13,7 @@ use super::pool::Drained;
 use super::residents::Moves;
 use crate::cut_off::vxlan_tunnel;
 use crate::drain::DrainInput;
-use crate::need::{Need, PodNeeds, index_of, is_unwanted, usual_families};
+use crate::need::{Need, PodNeeds, index_of, is_unwanted, relevant_labels, usual_families};
 use crate::placement::{FAMILIES, Host, Placement, Shortfall};
 use crate::trial::{Harm, Refusal, Trial};
 
@@ -33,6 +32,27 @@ pub struct Elsewhere {
 }
 
 impl Elsewhere {
+    /// Adds up the shortfalls that differ only in their numbers, and sorts all by node. Where pools
+    /// select namespaces, each namespace has its own.
+    pub(super) fn sum_up_shortfalls(&mut self) {
+        let mut by_node = BTreeMap::<String, Vec<Shortfall>>::new();
+        for new in self.shortfalls.drain(..) {
+            let of_node = by_node.entry(new.node.clone()).or_default();
+            let is_alike = |known: &&mut Shortfall| {
+                known.family == new.family
+                    && known.purpose == new.purpose
+                    && known.reason == new.reason
+            };
+            if let Some(known) = of_node.iter_mut().find(is_alike) {
+                known.wanted += new.wanted;
+                known.missing += new.missing;
+            } else {
+                of_node.push(new);
+            }
+        }
+        self.shortfalls = by_node.into_values().flatten().collect();
+    }
+
     /// Returns the numbers of the addresses of a family that are missing, by node.
     pub(super) fn missing(&self, family: Family) -> BTreeMap<&str, usize> {
         let name = format!("IPv{}", family.number());
@@ -55,21 +75,12 @@ fn requests(
     let family = pool.family();
     let is_wanted = !is_unwanted(&input.facts, family);
     let mut counts = BTreeMap::new();
-    // Without such a selector, the pods of all namespaces can be assigned together.
-    let selects = input
-        .facts
-        .pools
-        .iter()
-        .any(|row| !row.value.namespace_selector.is_empty());
     for ((node, group), count) in &moves.pods {
         let namespace = dump.requests.namespaces().get(&group.namespace);
         let Some(request) = pool.next_request(&group.annotations, namespace) else {
             continue;
         };
-        let labels = match dump.namespaces.get(&group.namespace) {
-            Some(labels) if selects => labels.clone(),
-            _ => Labels::default(),
-        };
+        let labels = relevant_labels(input.facts.pools, dump.namespaces.get(&group.namespace));
         let mut usual = input.facts.scope.still_requested(FAMILIES.into());
         usual.retain(|_| moves.dual_stack.contains(node) || !is_wanted);
         let pools = &pool.pools;

@@ -17,7 +17,7 @@ use ipam_objects::workloads::Workload;
 use crate::cut_off::nodes_without_tunnel;
 use crate::message::{is_ipam_error, other_network};
 use crate::naming::Naming;
-use crate::need::{Need, Tight, TunnelNeeds, index_of, usual_families};
+use crate::need::{Need, Tight, TunnelNeeds, index_of, relevant_labels, usual_families};
 use crate::pending::waiting_pods;
 use crate::placement::{Host, Placement, Shortfall};
 use crate::trial::Trial;
@@ -419,7 +419,7 @@ impl<'a> Successors<'a> {
             Need::named_in(
                 facts.pools,
                 family,
-                labels.cloned().unwrap_or_default(),
+                relevant_labels(facts.pools, labels),
                 naming,
             )
         });

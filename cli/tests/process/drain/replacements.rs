@@ -130,3 +130,37 @@ fn replicas_in_a_full_pool_lack_one_address_unless_their_node_is_deleted() {
     assert_missing(&without_node, &[]);
     assert_missing(&without_node.node("b"), &["b IPv4 1"]);
 }
+
+/// Returns eight namespaces, each with a replica in the pool `old` and one in the pool `older`.
+fn in_many_namespaces(successor: &str) -> Cluster {
+    let mut cluster = one_node();
+    let namespaces: Vec<_> = (0..8).map(|n| format!("team-{n}")).collect();
+    for name in &namespaces {
+        cluster = cluster.core("Namespace", name).labelled("team", name);
+    }
+    for (pool, network) in [("old", "10.0.0"), ("older", "10.3.0")] {
+        let mut owners = Vec::new();
+        for (n, namespace) in namespaces.iter().enumerate() {
+            cluster = cluster
+                .pod(pool, "a", &format!("{network}.{n}"))
+                .with(of_db())
+                .with(json!({"metadata": {"namespace": namespace}}));
+            owners.push(json!({"namespace": namespace, "pod": pool, "node": "a"}));
+        }
+        let cidr = format!("{network}.0/29");
+        cluster = cluster
+            .block(&cidr, "a", &owners)
+            .pool(pool, &cidr)
+            .disabled();
+    }
+    cluster.pool("new", successor)
+}
+
+#[test]
+fn a_refusal_lists_a_node_once_for_all_namespaces() {
+    for selector in ["", "has(team)"] {
+        let with = |cidr| in_many_namespaces(cidr).spec(json!({"namespaceSelector": selector}));
+        assert_missing(&with("10.1.0.0/29"), &["a IPv4 8"]);
+        printed_plan(&plan(&with("10.1.0.0/27"))).suggests(&["rollout restart"]);
+    }
+}

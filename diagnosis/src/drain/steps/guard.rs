@@ -85,15 +85,13 @@ impl Plan<'_> {
             }
         }
         let has_no_room = |pod| found.get(&pod) == Some(&Some(Obstacle::NoRoom));
-        let mut shortfalls = successors.shortfalls(replaced, has_no_room);
-        shortfalls.sort_by(|a, b| a.node.cmp(&b.node));
-        let is_short = !shortfalls.is_empty();
-        room.shortfalls.extend(shortfalls);
+        room.shortfalls
+            .extend(successors.shortfalls(replaced, has_no_room));
         let obstacles: Vec<_> = found
             .into_iter()
             .filter_map(|(pod, obstacle)| Some((pod, obstacle?)))
             .collect();
-        if obstacles.is_empty() && is_short {
+        if obstacles.is_empty() && !room.shortfalls.is_empty() {
             let why = "Do not restart anything yet, because some replacement pods would get no \
                 address.";
             let steps: Vec<Step> = FAMILIES
