@@ -1,15 +1,13 @@
 //! Handle ids by the conventions of Calico's components. The library treats ids as opaque, but
 //! other components find and release the addresses of a workload by them.
 
-use data_encoding::BASE64URL_NOPAD;
+use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
 use sha2::Digest as _;
 
 use crate::error::ErrorClass;
 
-/// Maximum length of the handle id of a VM.
+/// Maximum length of a handle id that contains the name of its VM.
 const VM_HANDLE: usize = 128;
-/// Number of hash characters in a shortened VM handle id: the full length of the hash.
-const VM_HASH: usize = 43;
 /// Network name of pods for which no other network is configured.
 const DEFAULT_NETWORK: &str = "k8s-pod-network";
 /// Maximum length of the handle id of a load balancer.
@@ -86,8 +84,8 @@ impl NetworkTooLong {
     }
 }
 
-/// Returns the handle id of a KubeVirt VM: `<network>.vmi.<namespace>.<vm>`. Ids longer than 128
-/// characters are shortened with a hash.
+/// Returns the handle id of a KubeVirt VM: `<network>.vmi.<namespace>.<vm>`. If that is longer
+/// than 128 characters, the hexadecimal SHA-256 of `<namespace>.<vm>` replaces these two parts.
 ///
 /// # Errors
 /// The name of the network leaves no room for the VM.
@@ -95,22 +93,13 @@ pub fn vm(network: &str, namespace: &str, vm: &str) -> Result<String, NetworkToo
     let network = network_or_default(network);
     let prefix = format!("{network}.vmi.");
     let suffix = format!("{namespace}.{vm}");
-    shorten(&prefix, &suffix, VM_HANDLE).ok_or_else(|| NetworkTooLong(network.into()))
-}
-
-/// Returns `prefix` and `suffix` if they fit into `limit`, otherwise `prefix`, `_` and as much of
-/// a hash of `suffix` as fits. Returns `None` if not even one character of the hash fits.
-fn shorten(prefix: &str, suffix: &str, limit: usize) -> Option<String> {
-    let suffix = if suffix.is_empty() { "_" } else { suffix };
-    let length = prefix.len() + suffix.len();
-    if length < limit || (length == limit && !suffix.starts_with('_')) {
-        return Some(format!("{prefix}{suffix}"));
+    if prefix.len() + suffix.len() <= VM_HANDLE {
+        Ok(prefix + &suffix)
+    } else if prefix.len() + 1 < VM_HANDLE {
+        Ok(prefix + &HEXLOWER.encode(&sha2::Sha256::digest(suffix)))
+    } else {
+        Err(NetworkTooLong(network.into()))
     }
-    let room = limit
-        .checked_sub(prefix.len() + 1)
-        .filter(|room| *room > 0)?;
-    let hash = BASE64URL_NOPAD.encode(&sha2::Sha256::digest(suffix));
-    Some(format!("{prefix}_{}", &hash[..room.min(VM_HASH)]))
 }
 
 #[cfg(test)]
@@ -145,27 +134,15 @@ mod tests {
         let long = vm("k8s-pod-network", "default", &"v".repeat(110));
         assert_eq!(
             long.as_deref(),
-            Ok("k8s-pod-network.vmi._WHqOMw4aVZ1Gci89kfHg5pQcurEqWSX2WLE_jCLqUO8")
+            Ok(
+                "k8s-pod-network.vmi.587a8e330e1a559d46722f3d91f1e0e6941cbab12a5925f658b13f8c22ea50ef"
+            )
         );
         let exact = vm("n", "ns", &"v".repeat(128 - "n.vmi.ns.".len()));
-        assert_eq!(exact.map(|h| (h.len(), h.contains('_'))), Ok((128, false)));
-        assert!(vm(&"w".repeat(123), "ns", "vm").is_err());
-        assert!(vm(&"w".repeat(121), "nsnsnsnsns", "vm").is_ok_and(|h| h.len() == 128));
-    }
-
-    #[test]
-    fn the_shortening_rule_with_other_limits() {
-        assert_eq!(shorten("felix", "_2345", 10).as_deref(), Some("felix_kMQI"));
-        assert_eq!(
-            shorten("felix", "12345678910", 13).as_deref(),
-            Some("felix_Y2QCZIS")
-        );
-        assert_eq!(shorten("felix", "", 10).as_deref(), Some("felix_"));
-        assert_eq!(shorten("felix", "1234", 10).as_deref(), Some("felix1234"));
-        assert_eq!(
-            shorten("felix", "123456", 11).as_deref(),
-            Some("felix123456")
-        );
-        assert_eq!(shorten("felix", "toolong", 6), None);
+        assert_eq!(exact, Ok(format!("n.vmi.ns.{}", "v".repeat(119))));
+        assert!(vm(&"w".repeat(122), "ns", "vm").is_err());
+        let longest = vm(&"w".repeat(121), "ns", "vm").expect("room");
+        assert_eq!(longest.len(), 121 + ".vmi.".len() + 64);
+        assert_eq!(crate::ids::check_handle(&longest), Ok(()));
     }
 }

@@ -11,9 +11,9 @@ fn object_names_match_calico() {
     let mut seen = std::collections::BTreeMap::<String, usize>::new();
     // Hashes of the names that are too long for Calico, in order.
     let mut hashes = [
-        "DUUpO6IKb_lm_beDi6jrZPcXI9jylq52EDs0SNrdi0U",
-        "dHwROAR9FWNIkmowS8swRst0f1Zf5qT-5_Cjsg3VgFU",
-        "aQLBaHXTFb32wwIzvxbB4wiFRBrwiu3ffRE5RI5u5pQ",
+        "0d45293ba20a6ff966fdb7838ba8eb64f71723d8f296ae76103b3448dadd8b45",
+        "747c1138047d156348926a304bcb3046cb747f565fe6a4fee7f0a3b20dd58055",
+        "6902c16875d315bdf6c30233bf16c1e30885441af08aeddf7d1139448e6ee694",
     ]
     .into_iter();
     for row in data("names.json").as_array().expect("rows") {
@@ -54,7 +54,7 @@ fn object_names_match_calico() {
                     assert_eq!(ours, text("handle"), "{row}");
                 } else {
                     let hash = hashes.next().expect("three hashes");
-                    assert_eq!(ours, format!("{}.vmi._{hash}", text("network")), "{row}");
+                    assert_eq!(ours, format!("{}.vmi.{hash}", text("network")), "{row}");
                 }
             }
         }
