@@ -42,7 +42,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// # let ipam = &lab.ipam;
     /// # futures::executor::block_on(async {
     /// # let clock = &lab.clock;
-    /// let config = Config { cooldown_seconds: 120, ..Config::default() };
+    /// let config = Config { cooldown_seconds: 120, ..ipam.get_config().await? };
     /// ipam.set_config(&config).await?;
     /// let ip = "10.0.0.7".parse()?;
     /// ipam.assign_ip(&AssignIp::new(ip, "node-1").handle("web")).await?;

@@ -16,24 +16,22 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// with [`StoreError::Conflict`] if another client changed the configuration concurrently.
     ///
     /// # Examples
-    /// A missing configuration reads as the default. Both of these settings need strict affinity:
+    /// The call replaces all settings, so start from the stored ones. A block limit needs strict
+    /// affinity:
     ///
     /// ```
-    /// use ipam::{Config, Error};
+    /// use ipam::Error;
     ///
     /// # let lab = ipam_lab::Lab::new(&["10.0.0.0/24"], &["node-1"]);
     /// # let ipam = &lab.ipam;
     /// # futures::executor::block_on(async {
-    /// assert_eq!(ipam.get_config().await?, Config::default());
-    /// for mut config in [
-    ///     Config { max_blocks_per_host: 4, ..Config::default() },
-    ///     Config { auto_allocate_blocks: false, ..Config::default() },
-    /// ] {
-    ///     assert!(matches!(ipam.set_config(&config).await, Err(Error::InvalidConfig(_))));
-    ///     config.strict_affinity = true;
-    ///     ipam.set_config(&config).await?;
-    ///     assert_eq!(ipam.get_config().await?, config);
-    /// }
+    /// let mut config = ipam.get_config().await?;
+    /// config.max_blocks_per_host = 4;
+    /// assert!(matches!(ipam.set_config(&config).await, Err(Error::InvalidConfig(_))));
+    ///
+    /// config.strict_affinity = true;
+    /// ipam.set_config(&config).await?;
+    /// assert_eq!(ipam.get_config().await?, config);
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// # }).unwrap();
     /// ```

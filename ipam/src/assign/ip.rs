@@ -34,18 +34,25 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// See [`Error`]. After [`Error::UnknownOutcome`] the address may be assigned.
     ///
     /// # Examples
-    /// The pool must allow the intended use, unless that is empty. This pool is for pods and tunnels:
+    /// With a handle and an owner, the address can be released when its pod is gone. The pool must
+    /// allow the intended use, unless that is empty:
     ///
     /// ```
-    /// use ipam::{AssignIp, Error, Use};
+    /// use ipam::{AssignIp, Use};
     ///
     /// # let lab = ipam_lab::Lab::new(&["10.0.0.0/24"], &["node-1"]);
     /// # let ipam = &lab.ipam;
     /// # futures::executor::block_on(async {
-    /// let request = AssignIp::new("10.0.0.7".parse()?, "node-1");
-    /// let of_balancer = request.clone().intended_use(Use::LoadBalancer);
-    /// assert!(matches!(ipam.assign_ip(&of_balancer).await, Err(Error::Pool(_))));
-    /// assert_eq!(ipam.assign_ip(&request.intended_use("")).await, Ok(None));
+    /// let ip = "10.0.0.7".parse()?;
+    /// let owner = [("namespace", "shop"), ("pod", "web-0"), ("node", "node-1")];
+    /// let request = AssignIp::new(ip, "node-1")
+    ///     .intended_use(Use::Workload)
+    ///     .handle("k8s-pod-network.c1")
+    ///     .attrs(owner.map(|(key, value)| (key.into(), value.into())).into());
+    /// if let Some(warning) = ipam.assign_ip(&request).await? {
+    ///     eprintln!("{warning}");
+    /// }
+    /// assert_eq!(ipam.ips_by_handle("k8s-pod-network.c1").await?, Some(vec![ip]));
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// # }).unwrap();
     /// ```
