@@ -70,7 +70,7 @@ pub enum Command {
     Simulate(Box<SimulateArgs>),
     /// Show what still uses a pool, how to migrate off it, and whether it can be deleted.
     Drain(DrainArgs),
-    /// Show the differences between two dumps, or between a dump and the cluster.
+    /// Compare the allocations of two dumps, or of a dump and the cluster.
     Diff(DiffArgs),
     /// Release leaked addresses, or the empty blocks of deleted nodes.
     Release(ReleaseArgs),

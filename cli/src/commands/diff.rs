@@ -134,7 +134,7 @@ pub(crate) fn changes(before: &Inventory, after: &Inventory) -> Vec<ChangedAddre
 
 fn text(rows: &[ChangedAddress], screen: &Screen) -> String {
     if rows.is_empty() {
-        return "No differences.\n".into();
+        return "No differences in the allocations.\n".into();
     }
     let mut table = TextTable::new([
         column("ADDRESS", 0),

@@ -195,3 +195,18 @@ fn dumps_of_two_clusters_are_refused() {
     let want = "standard input:2: the files are of two clusters";
     assert!(leaks.is_empty() && error.contains(want), "{error}");
 }
+
+#[test]
+fn a_tab_or_no_break_space_is_named_only_where_it_causes_the_error() {
+    let head = "apiVersion: v1\nkind: Node\nnote: |\n  a:\u{a0}b\n  \tc\nmetadata:\n  uid: u\n";
+    for (line, error) in [
+        ("\tname: a", ":8: this line is indented with a tab"),
+        ("  \tname: a", ":8: this line is indented with a tab"),
+        ("  name:\u{a0}a", ":8: a no-break space follows the key"),
+        ("spec:\u{a0}{a: b}", ":8: a no-break space follows the key"),
+        ("  name: a: b", ":8: mapping values are not allowed"),
+    ] {
+        let (_, notes) = check(&format!("{head}{line}\n# A comment\nstatus: {{}}\n"));
+        assert!(notes.contains(error), "{line:?}: {notes}");
+    }
+}

@@ -2,8 +2,8 @@
 //!
 //! kube sends them also without TLS, and picks one of several by an order of its own.
 
-use http::Uri;
 use http::uri::Scheme;
+use http::{HeaderValue, Uri};
 use kube::config::AuthInfo;
 use secrecy::{ExposeSecret as _, SecretString};
 
@@ -20,17 +20,29 @@ pub(super) enum UserError {
     UnreadableTokenFile(String, #[source] std::io::Error),
     #[error("the token file {0} is empty")]
     EmptyTokenFile(String),
+    #[error(
+        "the token contains a character that is not permitted in a header, such as a curly quote or \
+         a line break: copy the token again"
+    )]
+    InvalidToken,
 }
 
 /// Returns what identifies `user` to `server`: at most one source of the header `Authorization`,
 /// a client certificate, and whom to impersonate. Without TLS, only the last remains.
 pub(super) fn for_server(mut user: AuthInfo, server: &Uri) -> Result<AuthInfo, UserError> {
+    user.token = user.token.map(|token| token.expose_secret().trim().into());
     remove_empty_values(&mut user);
     check(&user)?;
     if !is_encrypted(server) {
         return Ok(only_impersonation(user));
     }
     prefer_token_file(&mut user)?;
+    // kube would panic on such a token.
+    if let Some(token) = &user.token
+        && HeaderValue::from_str(token.expose_secret()).is_err()
+    {
+        return Err(UserError::InvalidToken);
+    }
     if user.username.is_some() {
         user.password.get_or_insert_default();
     }
@@ -156,5 +168,26 @@ mod tests {
         let user = for_server(user, &Uri::from_static("https://api.test")).expect("usable");
         assert_eq!(user.token_file, Some(path));
         assert!(user.token.is_none());
+    }
+
+    #[test]
+    fn a_pasted_token_is_trimmed_or_refused() {
+        let sent = |token: &str| {
+            let user = AuthInfo {
+                token: Some(token.into()),
+                ..AuthInfo::default()
+            };
+            for_server(user, &Uri::from_static("https://api.test")).map(|user| user.token)
+        };
+        for token in ["abc", "abc\u{a0}", " abc\r\n"] {
+            let sent = sent(token).expect("usable").expect("a token");
+            assert_eq!(sent.expose_secret(), "abc");
+        }
+        for token in ["\u{201c}abc\u{201d}", "a\nbc", "abc\u{200b}"] {
+            assert!(
+                matches!(sent(token), Err(UserError::InvalidToken)),
+                "{token:?}"
+            );
+        }
     }
 }

@@ -61,7 +61,12 @@ pub(crate) fn value(text: &str, form: TextFormat) -> Result<Value, InputError> {
         };
         budget.decode(reader).map_err(|e| from_yaml_error(&e))
     });
-    match (as_yaml.map_err(|error| as_json.unwrap_or(error))?, form) {
+    let explain = |error: InputError| {
+        as_json
+            .or_else(|| wrong_space_near(text, error.line))
+            .unwrap_or(error)
+    };
+    match (as_yaml.map_err(explain)?, form) {
         (Value::Array(mut entries), TextFormat::Entry(_)) => match entries.pop() {
             Some(value) if entries.is_empty() => Ok(value),
             _ => Err(InputError::syntax(
@@ -116,14 +121,37 @@ fn pasted_wrongly(text: &str) -> Option<InputError> {
         text if text.starts_with(FENCE) => Some("this is a fence of Markdown: remove it"),
         text if text.starts_with(NO_BREAK_SPACE) => Some(NO_BREAK_SPACES),
         _ if is_json(text.trim_start()) => None,
-        text if text.starts_with('\t') => Some("this line is indented with a tab: use spaces"),
-        text if has_no_break_space_after_key(text) => {
-            Some("a no-break space follows the key: replace it with a space")
-        }
-        _ => None,
+        text => wrong_space(text),
     };
     let mut lines = text.lines().zip(1..);
     lines.find_map(|(line, number)| Some(InputError::syntax(number, mistake(line)?)))
+}
+
+/// Returns a wrong kind of space in the line of an error, or in the last line with content before
+/// it. Elsewhere in an object, such a character may be part of a valid value.
+fn wrong_space_near(text: &str, error_line: usize) -> Option<InputError> {
+    let mut last_two = [None, None];
+    for (line, number) in text.lines().zip(1..=error_line) {
+        let content = line.trim_start_matches(' ');
+        if !content.is_empty() && !content.starts_with('#') {
+            last_two = [last_two[1], Some((content, number))];
+        }
+    }
+    last_two
+        .into_iter()
+        .flatten()
+        .find_map(|(content, number)| Some(InputError::syntax(number, wrong_space(content)?)))
+}
+
+/// Describes a tab or no-break space where YAML needs a space. `line` has no leading spaces.
+fn wrong_space(line: &str) -> Option<&'static str> {
+    if line.starts_with('\t') {
+        Some("this line is indented with a tab: use spaces")
+    } else if has_no_break_space_after_key(line) {
+        Some("a no-break space follows the key: replace it with a space")
+    } else {
+        None
+    }
 }
 
 fn has_no_break_space_after_key(line: &str) -> bool {
