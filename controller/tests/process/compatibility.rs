@@ -4,6 +4,7 @@
 //! probes, such as command lines, each with the facts that the release has shown. The test repeats
 //! the probes. Every recorded fact must hold; new facts do not matter.
 
+mod dumps;
 mod facts;
 mod history;
 mod probe;
