@@ -33,8 +33,8 @@ jobs:
           persist-credentials: false
       - id: list
         working-directory: tests/long
-        # The part `nodes` needs cgroup v1, which the runners of GitHub do not have.
-        run: echo "names=$(jq -cn '$ARGS.positional - ["nodes"]' --args -- *)" >> "$GITHUB_OUTPUT"
+        # The runners of GitHub have neither cgroup v1 for `nodes`, nor Calico's programs for `traffic`.
+        run: echo "names=$(jq -cn '$ARGS.positional - ["nodes", "traffic"]' --args -- *)" >> "$GITHUB_OUTPUT"
 
   long:
     needs: parts

@@ -400,6 +400,7 @@ impl TestCluster {
         wrong.extend(self.agents().unused_faults());
         assert!(wrong.is_empty(), "{wrong:#?}");
         let ProcessUsage { starts, peak_mib } = self.operators().usage();
+        let peak_mib = peak_mib.expect("the memory of an operator was read");
         let checker = self.checker();
         let times = |disturbed: bool, time: fn(&Reclaimed) -> Duration| {
             let leaks = checker.reclaimed();

@@ -10,7 +10,12 @@ use ipam_tests::program;
 async fn recovers(group: ApiGroup, faults: impl Iterator<Item = &'static Disruption>) {
     let complete = std::env::var("DISRUPTIONS").is_ok_and(|value| value == "complete");
     let only = std::env::var("DISRUPTION").unwrap_or_default();
-    let faults: Vec<_> = faults.filter(|fault| fault.name.contains(&only)).collect();
+    let is_selected = |fault: &Disruption| fault.name.contains(&only);
+    assert!(
+        DISRUPTIONS.iter().any(is_selected),
+        "no disruption is named {only}"
+    );
+    let faults: Vec<_> = faults.filter(|fault| is_selected(fault)).collect();
     if !faults.is_empty() {
         let cluster = trial::start(group, &program(env!("CARGO_BIN_EXE_ipam-operator"))).await;
         trial::run(&cluster, &faults, complete).await;

@@ -202,7 +202,12 @@ pub async fn run(options: &LoadOptions) -> (usize, usize) {
 
 /// Adds what both replicas needed: CPU time and API requests before and after `seconds`, and the peak
 /// memory of one of them in MiB.
-fn resources(checks: &mut Checks, usage: Option<(Usage, Usage)>, seconds: f64, memory: f64) {
+fn resources(
+    checks: &mut Checks,
+    usage: Option<(Usage, Usage)>,
+    seconds: f64,
+    memory: Option<f64>,
+) {
     let cpu = usage.map(|(before, after)| (after.cpu - before.cpu) / seconds);
     if speed::is_checked() {
         let server = usage.map(|(before, after)| (after.server_cpu - before.server_cpu) / seconds);
@@ -210,7 +215,7 @@ fn resources(checks: &mut Checks, usage: Option<(Usage, Usage)>, seconds: f64, m
         checks.at_most("CPU of both replicas", cpu, most, "cores");
     }
     let what = "peak resident memory of a replica";
-    checks.at_most(what, Some(memory), MEMORY, "MiB");
+    checks.at_most(what, memory, MEMORY, "MiB");
     let requests = usage.map(|(before, after)| (after.requests - before.requests) / seconds);
     let what = "API requests of both replicas per second";
     checks.at_most(what, requests, REQUESTS, "");

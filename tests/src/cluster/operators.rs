@@ -31,8 +31,8 @@ const MOUNT: &str = "/etc/ipam-operator";
 /// Highest resource usage of all processes.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ProcessUsage {
-    /// Peak resident memory of a process in MiB.
-    pub peak_mib: f64,
+    /// Peak resident memory of a process in MiB; `None` if it was never read.
+    pub peak_mib: Option<f64>,
     /// Number of starts.
     pub starts: usize,
 }
@@ -194,13 +194,16 @@ impl Operators {
         };
         for (name, container) in &mut self.containers {
             if let Some(process) = &container.process {
-                let used = process.id().and_then(memory).unwrap_or_default().peak;
+                // The process may just have ended.
+                let Some(used) = process.id().and_then(memory).map(|memory| memory.peak) else {
+                    continue;
+                };
                 let limit = limit_mib(&container.pod);
                 assert!(
                     used < limit,
                     "{name} needs {used} MiB, and its limit is {limit} MiB"
                 );
-                self.usage.peak_mib = self.usage.peak_mib.max(used);
+                self.usage.peak_mib = Some(self.usage.peak_mib.map_or(used, |peak| peak.max(used)));
                 continue;
             }
             if container.pause > 0 {

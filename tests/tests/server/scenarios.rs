@@ -31,6 +31,7 @@ async fn on_a_server(group: ApiGroup) {
             wrong.push(format!("{name}: {e}"));
         }
     }
+    assert!(n > 0, "no scenario for these schemas is named {only}");
     assert!(
         wrong.is_empty(),
         "{} of {n}:\n{}",

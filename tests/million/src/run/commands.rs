@@ -64,10 +64,10 @@ fn measure(
     let mut child = stage.command(ipamctl, command)?.arg(command).spawn()?;
     let pid = child.id();
     println!("{}: {command} has the pid {pid}", stage.name);
-    let mut peak = 0.0;
+    let mut peak = None;
     let mut cpu = 0.0;
     let status = loop {
-        peak = memory(pid).map_or(peak, |memory| memory.peak * MB_PER_MIB);
+        peak = memory(pid).map(|memory| memory.peak * MB_PER_MIB).or(peak);
         cpu = cpu_seconds(&pid.to_string()).unwrap_or(cpu);
         if let Some(status) = child.try_wait()? {
             break status;
@@ -78,6 +78,8 @@ fn measure(
         pause();
     };
     let seconds = clock.elapsed().as_secs_f64();
+    let peak =
+        peak.ok_or_else(|| io::Error::other(format!("the memory of {command} was never read")))?;
     checks.note(
         stage.row(command),
         format!("{seconds:.2} s, CPU {cpu:.2} s, peak {peak:.0} MB"),

@@ -215,7 +215,13 @@ fn costs(checks: &mut Checks, rounds: &[Round]) {
     let most = TIMES_SECONDS * reader + MORE_SECONDS;
     checks.at_most("time until ready", ready, most, "s");
     let peaks = rounds.iter().map(|round| round.operator.memory.peak);
-    let peak = peaks.reduce(f64::max);
+    // The peak of a round stays 0 if it was never read.
+    let are_all_read = peaks.clone().all(|peak| peak > 0.0);
+    let peak = if are_all_read {
+        peaks.reduce(f64::max)
+    } else {
+        None
+    };
     checks.at_most("peak resident memory", peak, PEAK_MIB, "MiB");
 }
 
