@@ -5,7 +5,8 @@ use ipam_tests::control_plane::{create, get, remove, replace};
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 
-use crate::support::fixtures::config;
+use crate::support::cluster::{items, printed};
+use crate::support::fixtures::{config, of_pod, roomy};
 use crate::support::lab::Lab;
 use crate::support::printed::Printed;
 use crate::support::roles::authorized;
@@ -218,4 +219,40 @@ async fn commands_respect_the_opt_outs_of_an_installed_operator() {
     keeps_objects_of_reports_and_repairs(&lab).await;
     works_with_the_permissions_of_the_operator(&lab).await;
     collects_keys_without_effect(&lab).await;
+}
+
+#[test]
+fn explain_names_the_kind_of_opt_out() {
+    let wording = wording!();
+    let leaking = roomy().leaking("10.0.0.8/29", "a", 1);
+    let explain = ["explain", "10.0.0.15"];
+    assert_eq!(items(&leaking, &explain)[0].get("optedOut"), None);
+    for (kind, by) in [
+        ("IPPool", "pool"),
+        ("Namespace", "namespace"),
+        ("Node", "node"),
+    ] {
+        let annotation =
+            json!({"metadata": {"annotations": {"ipam-operator/do-not-release": "true"}}});
+        let cluster = leaking.clone().change(kind, annotation);
+        assert_eq!(
+            items(&cluster, &explain)[0]["optedOut"],
+            json!({"by": by, "ip": "10.0.0.15"})
+        );
+        printed(&cluster, "explain 10.0.0.15").worded(&wording);
+    }
+}
+
+#[test]
+fn explain_names_the_opt_out_of_another_address_of_the_handle() {
+    let entry = json!({"handle_id": "h", "secondary": of_pod("gone", "a")});
+    let cluster = roomy()
+        .block("10.0.0.8/29", "a", &[Value::Null, Value::Null])
+        .spec(json!({"attributes": [entry, entry]}));
+    let file = config("optOut: {cidrs: [10.0.0.9]}");
+    let explained = items(&cluster, &["explain", "10.0.0.8", "--config", name(&file)]);
+    assert_eq!(
+        explained[0]["optedOut"],
+        json!({"by": "cidr", "ip": "10.0.0.9"})
+    );
 }

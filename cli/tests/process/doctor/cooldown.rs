@@ -123,3 +123,18 @@ fn the_erased_cooldowns_of_a_full_pool_are_counted_and_kept() {
     let in_use = crate::support::fixtures::full(0).waiting("w", "a");
     printed(&in_use, "doctor").omits(&[RUNBOOK]);
 }
+
+#[test]
+fn an_ended_cooldown_counts_as_free_beside_a_disabled_pool_of_the_same_range() {
+    for (time, figures) in [(LONG_AGO, "7 of 8"), (NOW, "0 of 8")] {
+        let cluster = released_at("v3.33.0", time)
+            .pool("old", "10.0.0.0/29")
+            .disabled();
+        let found = Diagnosed::of(&cluster, &[]);
+        assert!(
+            found.figures("pools").contains(figures),
+            "{}",
+            found.figures("pools")
+        );
+    }
+}

@@ -3,7 +3,7 @@
 use ipam_tests::lab::cluster::Cluster;
 use serde_json::{Value, json};
 
-use crate::support::cluster::text;
+use crate::support::cluster::{items, text};
 use crate::support::diagnosed::Diagnosed;
 use crate::support::simulated::{created, listed};
 
@@ -145,4 +145,30 @@ fn the_range_of_load_balancers_keeps_its_note_until_their_block_is_reserved() {
     let found = doctor(&cluster.clone().reserve("10.0.0.65/32"));
     assert_eq!(kinds(found.needs(&[])), ["pool-in-service-cidr"]);
     assert_eq!(kinds(&doctor(&cluster.reserve("10.0.0.64/29"))), [""; 0]);
+}
+
+#[test]
+fn a_disabled_pool_takes_no_free_address_from_the_pool_around_it() {
+    let alone = Cluster::new("v3.32.1")
+        .node("a")
+        .pool("pods", "10.0.0.0/28")
+        .used("10.0.0.0/29", "a", 6);
+    let beside = |cidr| alone.clone().pool("old", cidr).disabled();
+    for (cluster, allocated) in [
+        (alone.clone(), 6),
+        (beside("10.0.0.0/28"), 0),
+        (beside("10.0.0.0/29"), 0),
+    ] {
+        let row = |command: &[&str]| {
+            items(&cluster, command)
+                .into_iter()
+                .find(|row| row["name"] == "pods")
+                .expect("listed")
+        };
+        assert_eq!(row(&["show"])["available"], 10);
+        let top = row(&["top", "pools"]);
+        assert_eq!(top["free"], 2);
+        assert_eq!(top["fragmentation"], 20);
+        assert_eq!(top["allocated"], allocated);
+    }
 }

@@ -44,6 +44,17 @@ fn explicit_addresses_count_only_blocks_of_pools_that_allow_the_use() {
 }
 
 #[test]
+fn the_pool_must_allow_the_intended_use_unless_that_is_empty() {
+    let lab = Lab::new(&["10.0.0.0/24"], &["a"]);
+    let assign = |intended: &str| {
+        let request = AssignIp::new(ip("10.0.0.7"), "a").intended_use(intended);
+        block_on(lab.ipam.assign_ip(&request))
+    };
+    assert!(matches!(assign("LoadBalancer"), Err(Error::Pool(_))));
+    assert_eq!(assign(""), Ok(None));
+}
+
+#[test]
 fn assigns_explicit_addresses() {
     let lab = Lab::new(&["192.168.1.0/24", V6], &[]);
     let assign =
