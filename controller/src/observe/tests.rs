@@ -10,13 +10,12 @@ use ipam_objects::update::{ResourceKind, SyncState};
 
 use super::*;
 use crate::config::IndexRepairMode;
-use crate::execute::event::{ActionEvent, ActionKind};
+use crate::execute::event::ActionKind;
 use crate::execute::guard::Refusal;
 use crate::execute::report::Failure;
 use crate::leadership::Leadership;
 use crate::observe::changes::empty_kinds;
 use crate::operator::tests::{LEAK, Loop, QUIET};
-use crate::plan::Action;
 use crate::state::rate::Rate;
 use crate::state::view::NotReady;
 use crate::testing::Log;

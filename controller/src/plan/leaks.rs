@@ -4,7 +4,6 @@
 use ipam::ids::BlockCidr;
 use ipam_accounting::facts::{HandleKey, NodeId, OwnerClass};
 use ipam_accounting::inventory::{AllocRef, BlockId, CachedBlock, Slot};
-use ipam_accounting::judge::Leak;
 use ipam_accounting::schedule::{Member, Wait};
 use ipam_accounting::{Inventory, Verdict, judge};
 use ipam_inspect::release_rules::{Decision, Obstacle, unready_node};

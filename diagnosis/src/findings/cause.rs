@@ -7,7 +7,6 @@ use ipam::model::BlockKind;
 use ipam::model::ReservationKind;
 use ipam::pools::Family;
 use ipam::store::Kind as _;
-use ipam::store::Kind as _;
 
 use super::{Remedies, is_problem};
 use crate::Facts;
