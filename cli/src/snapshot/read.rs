@@ -285,9 +285,7 @@ impl Builder {
         match update {
             Update::OptOut(kind, name, says) => self.opt_outs.put(*kind, name, says.clone()),
             Update::Pool(RowEvent::Put(row)) => {
-                if let Ok(cidr) = &row.value.cidr {
-                    self.opt_outs.put_pool(&row.key, *cidr);
-                }
+                self.opt_outs.put_pool_row(row);
             }
             _ => {}
         }

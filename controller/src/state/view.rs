@@ -292,9 +292,7 @@ impl View {
         match event {
             RowEvent::Put(row) => {
                 // The opt-out of the pool may now cover other blocks.
-                if let Ok(cidr) = &row.value.cidr
-                    && self.annotated.put_pool(&row.key, *cidr)
-                {
+                if self.annotated.put_pool_row(row) {
                     self.cache.mark_all();
                 }
                 self.pools.insert(row.key.clone(), row.clone());

@@ -15,10 +15,12 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ipam::Owner;
 use ipam::audit::{Finding, FindingKind, SubjectRow};
+use ipam::model::PoolKind;
+use ipam::{Owner, Row};
 use ipam_accounting::facts::{NodeId, OwnerClass};
 use ipam_accounting::inventory::{BlockOwner, CachedBlock, Slot};
+use ipam_accounting::reserved::parse_padded_cidr;
 use ipam_accounting::set::{AddrSet, Ranges};
 use ipam_accounting::{Evidence as _, Inventory};
 use ipam_objects::opt_out::OptOut;
@@ -164,6 +166,16 @@ impl OptOutAnnotations {
             .insert(name.into(), Some(cidr))
             .flatten()
             .is_some_and(|before| before != cidr)
+    }
+
+    /// Calls [`Self::put_pool`] for a stored pool. A zero-padded CIDR makes the pool unusable, but
+    /// still says what its opt-out covers.
+    pub fn put_pool_row(&mut self, row: &Row<PoolKind>) -> bool {
+        let cidr = match &row.value.cidr {
+            Ok(cidr) => Some(*cidr),
+            Err(text) => parse_padded_cidr(text),
+        };
+        cidr.is_some_and(|cidr| self.put_pool(&row.key, cidr.trunc()))
     }
 
     /// Records the CIDR that a pool had before this process started, unless the pool was seen since.

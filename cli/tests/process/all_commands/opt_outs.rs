@@ -256,3 +256,14 @@ fn explain_names_the_opt_out_of_another_address_of_the_handle() {
         json!({"by": "cidr", "ip": "10.0.0.9"})
     );
 }
+
+#[test]
+fn the_opt_out_of_a_zero_padded_pool_covers_its_range_in_another_pool() {
+    let cluster = roomy()
+        .leaking("10.0.0.8/29", "a", 1)
+        .leaking("10.0.0.16/29", "a", 1)
+        .pool("kept", "010.0.0.8/29")
+        .annotated("ipam-operator/do-not-release", "true");
+    printed(&cluster, "explain 10.0.0.15").never_suggests(&["ipamctl release"]);
+    printed(&cluster, "explain 10.0.0.23").suggests(&["ipamctl release 10.0.0.23"]);
+}
