@@ -4,9 +4,7 @@
 use std::collections::BTreeMap;
 
 use clap::{Args, ValueEnum};
-use ipam::Row;
-use ipam::model::PoolKind;
-use ipam::pools::PoolState;
+use ipam::pools::{Enabled, Family, enabled};
 use ipam_accounting::inventory::{BlockOwner, CachedBlock, Slot};
 use ipam_accounting::{Counts, Evidence as _, Inventory, Verdict, judge};
 use ipam_inspect::opt_outs::namespace_of;
@@ -107,6 +105,9 @@ const STRICT: &str = "strictAffinity is true, so only the node itself can use it
 pub(crate) fn usage(loaded: &Loaded, by: Grouping, scope: &NamespaceArgs) -> Vec<Usage> {
     let cache = &loaded.cache;
     let pools = loaded.pools();
+    let open = [Family::V4, Family::V6]
+        .map(|family| enabled(&pools, family))
+        .concat();
     let strict = loaded.config().strict_affinity;
     let mut rows = BTreeMap::<String, Usage>::new();
     let mut capacity = BTreeMap::<String, Counts>::new();
@@ -124,7 +125,7 @@ pub(crate) fn usage(loaded: &Loaded, by: Grouping, scope: &NamespaceArgs) -> Vec
         if scope.namespace.is_some() {
             continue;
         }
-        let Some(BlockGroup { name, reason }) = group_of_block(cache, by, block, &pools, strict)
+        let Some(BlockGroup { name, reason }) = group_of_block(cache, by, block, &open, strict)
         else {
             continue;
         };
@@ -191,7 +192,7 @@ fn group_of_block<'a>(
     cache: &'a Inventory,
     by: Grouping,
     block: &CachedBlock,
-    pools: &[Row<PoolKind>],
+    open: &[Enabled],
     strict: bool,
 ) -> Option<BlockGroup<'a>> {
     let node = match block.owner {
@@ -215,10 +216,12 @@ fn group_of_block<'a>(
         }
         Grouping::Pools => {
             let name = cache.pool_text(block.cidr);
-            let reason = match PoolState::of(pools, name) {
-                PoolState::Enabled if departed => DEPARTED,
-                PoolState::Enabled => "",
-                _ => UNUSABLE,
+            let reason = if !open.iter().any(|pool| pool.cidr.contains(&block.cidr)) {
+                UNUSABLE
+            } else if departed {
+                DEPARTED
+            } else {
+                ""
             };
             Some(BlockGroup { name, reason })
         }

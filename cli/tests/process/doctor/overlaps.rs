@@ -170,5 +170,6 @@ fn a_disabled_pool_takes_no_free_address_from_the_pool_around_it() {
         assert_eq!(top["free"], 2);
         assert_eq!(top["fragmentation"], 20);
         assert_eq!(top["allocated"], allocated);
+        assert_eq!(items(&cluster, &["top", "pools"])[0]["stranded"], 0);
     }
 }
