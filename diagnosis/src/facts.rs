@@ -2,9 +2,9 @@
 
 use std::net::IpAddr;
 
-use ipam::audit::{AnyFinding, IpamScope};
+use ipam::audit::{AnyFinding, FindingKind, IpamScope};
 use ipam::capacity::Capacity;
-use ipam::model::{Config, ConfigKind, PoolKind};
+use ipam::model::{Config, ConfigKind, PoolKind, ReservationKind};
 use ipam::store::Kind as _;
 use ipam::{Inventory, Row, Time};
 use ipam_accounting::Evidence as _;
@@ -18,7 +18,7 @@ use ipam_inspect::opt_outs::ActiveOptOuts;
 use ipam_inspect::pod_events::PodEvents;
 use ipam_inspect::release_rules::ReleaseRules;
 use ipam_objects::ApiGroup;
-use ipam_objects::capabilities::Capabilities;
+use ipam_objects::capabilities::{Capabilities, skips_invalid_reservations};
 use ipam_objects::networks::{CalicoConfig, NetworkConfig, networks_in_files};
 use ipam_objects::update::ControllerSettings;
 use ipnet::IpNet;
@@ -194,6 +194,26 @@ impl<'a> Facts<'a> {
                 .sum::<u128>();
         }
         counts
+    }
+
+    /// Returns whether a finding is about an entry of a reservation that is otherwise readable.
+    pub(crate) fn is_invalid_entry(&self, finding: &AnyFinding) -> bool {
+        finding.kind.basic() == Some(FindingKind::BadObject)
+            && finding.object.kind == ReservationKind::NAME
+            && !self
+                .cache
+                .holds
+                .reservations
+                .contains_key(&finding.object.name)
+    }
+
+    /// Returns whether such an entry may crash the plugin for every new pod.
+    pub(crate) fn has_fatal_reservation(&self) -> bool {
+        let findings = self.findings.unwrap_or_default();
+        !skips_invalid_reservations(self.calico)
+            && findings
+                .iter()
+                .any(|finding| self.is_invalid_entry(finding))
     }
 
     pub(crate) fn is_reserved(&self, net: IpNet) -> bool {

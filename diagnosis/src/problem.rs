@@ -382,10 +382,12 @@ impl Diagnosis {
         gaps: &[Gap],
         figures: impl Fn(Area, &[Problem]) -> Figure,
     ) -> Self {
-        // Most other remedies have no effect while the datastore is locked.
+        // Most other remedies have no effect while the lock or an invalid object stops all pods.
         problems.sort_by_key(|p| {
             let affected = Reverse(p.affected.count);
-            (!p.needs_person, p.severity, p.area != Area::Lock, affected)
+            let stops_all = p.area == Area::Lock
+                || p.kind == ProblemKind::BadObject && p.severity == Severity::Outage;
+            (!p.needs_person, p.severity, !stops_all, affected)
         });
         problems.sort_by_key(|problem| match problem.kind.role() {
             Role::Protection { rank } => rank,

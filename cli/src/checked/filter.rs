@@ -231,8 +231,9 @@ impl FilterArgs {
             .pods
             .iter()
             .any(|pod| node_of(loaded, pod) == Some(node));
-        // No node starts a pod without a pool.
-        let is_of_all = finding.kind == AnyFindingKind::NoPool;
+        // No node starts a pod without a pool, or while its plugin fails on a reservation.
+        let is_of_all =
+            finding.kind == AnyFindingKind::NoPool || finding.object.kind == "IPReservation";
         is_its_affinity
             || is_the_node
             || is_named

@@ -227,6 +227,11 @@ pub fn closes_deleting_pools(calico: &Capabilities) -> bool {
     calico.release.is_none_or(|r| r >= CalicoRelease(3, 31))
 }
 
+/// Returns whether the CNI plugin is known to skip an invalid entry of a reservation, and not to crash.
+pub fn skips_invalid_reservations(calico: &Capabilities) -> bool {
+    calico.release.is_some_and(|r| r >= CalicoRelease(3, 33))
+}
+
 /// Returns whether nothing says how Calico was installed.
 pub fn is_type_unknown(calico: &Capabilities) -> bool {
     calico.cluster_type.is_empty()

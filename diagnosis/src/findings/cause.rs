@@ -4,7 +4,6 @@ use std::net::IpAddr;
 
 use ipam::audit::{AnyFinding, AnyFindingKind, FindingKind};
 use ipam::model::BlockKind;
-use ipam::model::ReservationKind;
 use ipam::pools::Family;
 use ipam::store::Kind as _;
 
@@ -123,12 +122,6 @@ impl Remedies<'_> {
         }
     }
 
-    fn is_of_decoded_reservation(&self, finding: &AnyFinding) -> bool {
-        let undecodable = &self.facts.cache.holds.reservations;
-        finding.object.kind == ReservationKind::NAME
-            && !undecodable.contains_key(&finding.object.name)
-    }
-
     fn basic_cause(&self, kind: FindingKind, finding: &AnyFinding) -> Cause {
         use FindingKind::*;
         match kind {
@@ -145,7 +138,7 @@ impl Remedies<'_> {
             | BlockUnownedEmpty => self.cause_in_index(finding),
             BlocksOverlap => Cause::BlocksOverlap,
             BlockInvalid => Cause::BlockInvalid,
-            BadObject if self.is_of_decoded_reservation(finding) => Cause::InvalidReservation,
+            BadObject if self.facts.is_invalid_entry(finding) => Cause::InvalidReservation,
             BadObject => Cause::BadObject,
             ReservedAllocated => Cause::ReservedAllocated,
             UsedUnallocated => Cause::Unallocated,

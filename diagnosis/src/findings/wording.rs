@@ -320,6 +320,10 @@ impl Remedies<'_> {
             (Cause::NodeAddressTaken, _) => {
                 problem.with_detail("other Nodes, which are not ready, have the same IP addresses")
             }
+            (Cause::InvalidReservation, _) if self.facts.has_fatal_reservation() => Problem {
+                severity: Severity::Outage,
+                ..problem
+            },
             (Cause::StaleAffinity, _) => problem.with_detail(
                 "a node still has the affinity for a block that now belongs to another node",
             ),

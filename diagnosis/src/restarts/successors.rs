@@ -42,6 +42,8 @@ pub(crate) enum Obstacle {
     OwnsExternalAddress,
     /// The successor may get an address in a VXLAN pool, and its node has no pool for the tunnel.
     NoTunnelPool,
+    /// The plugin may crash on an entry of a reservation.
+    InvalidReservation,
     /// The successor would get no address.
     NoRoom,
     /// Another pod of its workload waits, or IPAM fails for a cause that no object shows.
@@ -87,6 +89,7 @@ impl Obstacle {
                 "kubectl can delete only the mirror pod of a static pod, which keeps running"
             }
             Self::NodeNotReady => "a node that is not ready would block the replacement pod",
+            Self::InvalidReservation => "an invalid reservation can stop the replacement pod",
             Self::NoRoom => "a replacement pod would not get an address",
             Self::OwnsExternalAddress => {
                 "the deletion would free the address of a node or Service, which must be reserved \
@@ -123,6 +126,7 @@ pub(crate) struct Successors<'a> {
     without_tunnel: BTreeSet<(NodeId, Family)>,
     /// Whether IPAM refuses a pod for which the copy has room, as when a file on its node names a deleted pool.
     is_copy_wrong: bool,
+    has_fatal_reservation: bool,
 }
 
 fn owner_of(group: &PodGroup) -> Option<Owner<'_>> {
@@ -157,6 +161,7 @@ impl<'a> Successors<'a> {
             trial,
             tunnels,
             is_copy_wrong: false,
+            has_fatal_reservation: facts.has_fatal_reservation(),
         };
         for pod in waiting_pods(facts, requests) {
             if let Some(owner) = all.workload(pod.id) {
@@ -335,6 +340,7 @@ impl<'a> Successors<'a> {
             }
             _ if awaited.iter().any(|pod| self.is_on_unready_node(*pod)) => Obstacle::NodeNotReady,
             _ if let Some(harm) = self.harm(pod) => harm,
+            PodRequest::Any { .. } if self.has_fatal_reservation => Obstacle::InvalidReservation,
             _ if self.is_copy_wrong || waiting.any(|other| *other != pod) => Obstacle::NewPodsWait,
             _ => return None,
         })
