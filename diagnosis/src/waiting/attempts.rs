@@ -132,10 +132,18 @@ impl<'a> Attempts<'a> {
     pub(super) fn run(&mut self, pod: &Pod<'_>) -> Tried {
         let attempts = self.facts.cache.start_attempts(pod.id);
         if attempts > 1 {
+            let refusal = self.refusal_now(pod);
+            // The copy knows only the primary network.
+            let has_other_networks = pod
+                .facts
+                .sandbox
+                .as_ref()
+                .is_some_and(|s| s.networks_unreported);
+            let may_lack_address = refusal.is_some() || has_other_networks;
             return Tried::Other(Cause::SandboxesLeft {
-                is_deadlocked: self.is_deadlocked(pod),
+                is_deadlocked: may_lack_address && self.holds_full_pool(pod),
                 attempts: PerPod(attempts),
-                refusal: PerPod(self.refusal_now(pod)),
+                refusal: PerPod(refusal),
             });
         }
         if self.waits_for_calico_node(pod)
@@ -173,7 +181,7 @@ impl<'a> Attempts<'a> {
 
     /// Returns whether the sandboxes of a pod hold addresses of a full pool, and none is a leak. That
     /// lasts, because only the address of a later sandbox would show that they were abandoned.
-    fn is_deadlocked(&self, pod: &Pod<'_>) -> bool {
+    fn holds_full_pool(&self, pod: &Pod<'_>) -> bool {
         let cache = self.facts.cache;
         let allocations = cache.pod_allocations(pod.id);
         if allocations

@@ -292,7 +292,8 @@ fn release_all_sandboxes(facts: &Facts<'_>, pod: &Pod<'_>) -> [Step; 2] {
         .filter_map(|at| facts.cache.slot(*at))
         .filter_map(|(_, slot)| slot.recorded())
         .max();
-    let delete = "fix that cause, and delete the pod. A bare pod is not recreated automatically";
+    let delete = "delete the pod, because its sandboxes keep addresses of a full pool. \
+        A bare pod is not recreated automatically";
     [
         end_pod(pod, delete).after_checking(recreation_condition(facts, last_allocated)),
         release_leaks(

@@ -8,6 +8,7 @@ use crate::support::fixtures::{roomy, young};
 use crate::support::printed::Printed;
 use crate::support::wording::wording;
 
+const NETWORKS: &str = "k8s.v1.cni.cncf.io/networks";
 const DESCRIBE: &str = "kubectl describe pod -n ns gw";
 const DELETE: &str = "kubectl delete pod -n ns gw";
 
@@ -39,6 +40,7 @@ fn retrying(sandboxes: usize, current: usize) -> Cluster {
     left_by(sandboxes)
         .waiting("gw", "a")
         .with(annotated("containerID", &container(current)))
+        .annotated(NETWORKS, "side")
 }
 
 fn advice(cluster: &Cluster) -> [Printed; 2] {
@@ -65,7 +67,8 @@ fn a_pod_whose_sandboxes_have_filled_a_pool_is_to_be_deleted() {
 
 #[test]
 fn a_pod_with_room_or_with_leaks_is_not_to_be_deleted() {
-    for cluster in [retrying(7, 8), retrying(8, 7)] {
+    let needs_only_another_pool = left_by(8).waiting("gw", "a");
+    for cluster in [retrying(7, 8), retrying(8, 7), needs_only_another_pool] {
         for printed in advice(&cluster) {
             printed.suggests(&[DESCRIBE]).never_suggests(&[DELETE]);
         }
