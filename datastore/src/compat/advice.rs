@@ -83,8 +83,8 @@ pub fn advice(kind: FindingKind) -> &'static str {
         }
         FindingKind::ServiceGone => {
             "check that calico-kube-controllers runs its controller `loadbalancer`, which releases \
-             the address; or run `ipamctl release --unowned ADDRESS`, and then restart \
-             calico-kube-controllers"
+             the address; or, unless it is the newest of the Service's several addresses, run \
+             `ipamctl release --unowned ADDRESS`, and then restart calico-kube-controllers"
         }
     }
 }
