@@ -494,3 +494,19 @@ fn ipamctl_reads_the_file_as_the_operator_does() {
         assert!(config.admin_listen.ends_with(&port), "{body}");
     }
 }
+
+#[test]
+fn a_grace_period_below_five_minutes_is_valid_with_a_warning() {
+    let key = super::keys::KEYS
+        .iter()
+        .find(|key| key.path == "gc.leakGracePeriod")
+        .expect("a key");
+    for (period, warned) in [("0s", false), ("1s", true), ("4m59s", true), ("5m", false)] {
+        assert_eq!(key.kind.check(&period.into()), Ok(()));
+        assert_eq!(
+            key.kind.warning(&period.into()).is_some(),
+            warned,
+            "{period}"
+        );
+    }
+}

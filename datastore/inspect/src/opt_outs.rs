@@ -170,6 +170,8 @@ impl OptOutAnnotations {
 
     /// Calls [`Self::put_pool`] for a stored pool. A zero-padded CIDR makes the pool unusable, but
     /// still says what its opt-out covers.
+    // Public only for the other crates of this repository.
+    #[doc(hidden)]
     pub fn put_pool_row(&mut self, row: &Row<PoolKind>) -> bool {
         let cidr = match &row.value.cidr {
             Ok(cidr) => Some(*cidr),

@@ -389,4 +389,11 @@ mod tests {
             assert!(!object.to_string().contains("secret"), "{object}");
         }
     }
+
+    #[test]
+    fn an_ambiguous_handle_stays_that_of_an_unknown_vm() {
+        let id = Pseudonyms::default().handle("a.vmi.vmi.secret.db");
+        assert!(id.starts_with("a.vmi.") && !id.contains("secret"), "{id}");
+        assert_eq!(vm_of_handle(&id), None);
+    }
 }
