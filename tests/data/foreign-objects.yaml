@@ -168,7 +168,7 @@ objects:
   stored:
   - {kind: IPReservation, metadata: {name: r}, spec: {reservedCIDRs: [10.0.0.1, " 10.0.0.2 ", gateway]}}
   written: {}
-  findings: []
+  findings: [bad-object]
   actions: []
 - what: cluster information without the field `datastoreReady`, which means ready
   stored:

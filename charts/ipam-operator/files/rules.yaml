@@ -298,9 +298,9 @@ groups:
       severity: warning
   - alert: IPAMOperatorWritesForbidden
     annotations:
-      description: The API server is rejecting writes with status 403, so the operator may be unable to release leaked addresses. Run `ipamctl status` to see which permission is missing.
+      description: The operator may be unable to release leaked addresses. Run `ipamctl status` to see the server's message, which names the admission policy, webhook or permission.
       runbook_url: docs/runbooks.md#ipamoperatorwritesforbidden
-      summary: ipam-operator{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }} is missing a write permission.
+      summary: The API server refuses writes of ipam-operator{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}.
     expr: min without (instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (ipam_operator_condition{job="ipam-operator", condition="WritesPermitted"} or last_over_time(ipam_operator_condition{job="ipam-operator", condition="WritesPermitted"}[2m])) == 0 and on (cluster, namespace) max without (instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (ipam_operator_mode{job="ipam-operator", mode="enforce"} or last_over_time(ipam_operator_mode{job="ipam-operator", mode="enforce"}[2m])) == 1
     for: 15m
     labels:

@@ -151,8 +151,11 @@ fn only_an_older_address_of_a_recreated_service_is_to_be_released() {
                 .never_suggests(&["--unowned"])
                 .mentions(&[RUNBOOK]);
         }
-        printed(&without(recreated(newer), "s0"), command)
-            .suggests(&["release --unowned 192.0.2.0 192.0.2.1"]);
+        printed(
+            &without(recreated(newer), "s0").service("db", "10.96.0.2"),
+            command,
+        )
+        .suggests(&["release --unowned 192.0.2.0 192.0.2.1"]);
     }
 }
 

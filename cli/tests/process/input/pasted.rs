@@ -203,7 +203,10 @@ fn a_tab_or_no_break_space_is_named_only_where_it_causes_the_error() {
         ("\tname: a", ":8: this line is indented with a tab"),
         ("  \tname: a", ":8: this line is indented with a tab"),
         ("  name:\u{a0}a", ":8: a no-break space follows the key"),
-        ("spec:\u{a0}{a: b}", ":8: a no-break space follows the key"),
+        (
+            "spec:\u{a0}{a: b, c: d}",
+            ":8: a no-break space follows the key",
+        ),
         ("  name: a: b", ":8: mapping values are not allowed"),
     ] {
         let (_, notes) = check(&format!("{head}{line}\n# A comment\nstatus: {{}}\n"));

@@ -51,7 +51,7 @@ impl LastTunnelPool {
         format!(
             "no other pool provides {} tunnel addresses for {}",
             self.encapsulation.name(),
-            self.nodes.phrase(3)
+            self.nodes_phrase()
         )
     }
 
@@ -60,8 +60,17 @@ impl LastTunnelPool {
             "first add a pool for the {} tunnels of {}, or drain the other pools with this \
              encapsulation too",
             self.encapsulation.name(),
-            self.nodes.phrase(3)
+            self.nodes_phrase()
         );
         Step::see(text, runbooks::TUNNEL_POOL)
+    }
+
+    fn nodes_phrase(&self) -> String {
+        let noun = if self.nodes.count == 1 {
+            "node"
+        } else {
+            "nodes"
+        };
+        format!("{noun} {}", self.nodes.phrase(3))
     }
 }

@@ -121,10 +121,14 @@ fn a_lasting_refusal_of_any_release_is_reported_without_a_gap() {
              fail {refused} 10.0.0.0/30 denied
              step
              wait 15m
-             {}expect failed 1",
+             {}expect nothing",
             minute.repeat(60)
         );
-        assert_eq!(script::run(&case), Ok(()), "{block}, {refused}");
+        assert_eq!(
+            script::World::default().say(&case),
+            Ok(()),
+            "{block}, {refused}"
+        );
     }
 }
 
