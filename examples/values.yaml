@@ -9,7 +9,7 @@ config:
   # Audit mode only reports leaks. Read docs/migration.md before you change this to enforce.
   mode: audit
   gc:
-    # How long an address must stay leaked. Choose a period no shorter than Calico's.
+    # How long an address must stay leaked. Choose a period no shorter than Calico's, and at least 5m.
     leakGracePeriod: 15m
 
   # Pause all releases and repairs.

@@ -22,7 +22,7 @@ allocations:
   entry: {handle_id: other-network.7, secondary: {container: 3f2a, network: blue}}
   rule: no-known-owner
   released: never
-- what: a type that is not known
+- what: a type that is not known, and no pod
   entry: {handle_id: other-network.8, secondary: {type: floatingAddress, node: node-1}}
   rule: no-known-owner
   released: never
