@@ -375,10 +375,7 @@ impl Verdict {
                 Unknown::VmUnsure => "the API server serves the VM API, and all VMs can be listed",
                 Unknown::PodUnsure => "all pods can be listed",
                 Unknown::PodUnclear => "the status and annotations of its pod can be decoded",
-                Unknown::NetworksUnreported => {
-                    "its pod has the annotation k8s.v1.cni.cncf.io/network-status again, or \
-                     terminates"
-                }
+                Unknown::NetworksUnreported => "its pod reports the address, or terminates",
             },
         }
     }

@@ -157,7 +157,8 @@ pub struct SandboxFacts {
     pub container: Option<Box<str>>,
     /// Whether the pod is `Pending`, and none of its containers runs.
     pub starting: bool,
-    /// Whether the pod asks for further networks, and has no current status of them.
+    /// Whether the pod requests additional networks. Their addresses may be unreported even if the
+    /// pod has a `network-status` annotation, because Multus can omit them.
     pub networks_unreported: bool,
     /// Whether an annotation gives the pod its addresses without an allocation.
     pub bypasses_ipam: bool,

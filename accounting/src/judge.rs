@@ -161,7 +161,7 @@ pub enum Unknown {
     PodUnsure,
     /// The pod could not be decoded completely.
     PodUnclear,
-    /// The pod asks for further networks, and has not reported their addresses.
+    /// The pod requests additional networks, and may not report all of their addresses.
     NetworksUnreported,
 }
 
@@ -277,7 +277,7 @@ impl Verdict {
                 Unknown::PodUnsure => "it is uncertain whether its pod exists",
                 Unknown::PodUnclear => "its pod cannot be decoded completely",
                 Unknown::NetworksUnreported => {
-                    "its pod requests additional networks and has not reported their addresses"
+                    "its pod requests additional networks and may not report all of their addresses"
                 }
             },
         }

@@ -300,7 +300,7 @@ impl CoreObject {
             return facts;
         }
         if facts.vouches() {
-            facts.sandbox = self.sandbox(&reported);
+            facts.sandbox = self.sandbox();
         }
         let annotated = [POD_IPS, POD_IP, AWS_IPS]
             .into_iter()
@@ -325,14 +325,13 @@ impl CoreObject {
         facts
     }
 
-    /// Extracts the facts about the sandbox of a pod whose status shows the addresses `reported`.
-    fn sandbox(&self, reported: &[&str]) -> Option<Box<SandboxFacts>> {
+    /// Extracts the facts about the sandbox of a pod.
+    fn sandbox(&self) -> Option<Box<SandboxFacts>> {
         let phase = self.status.as_ref().and_then(|s| s.phase.as_deref());
         let starting = phase == Some("Pending") && !self.runs();
-        // A status that lacks the pod's own address describes another sandbox.
-        let is_own = |ip: IpAddr| reported.iter().any(|own| address(own.trim()) == Some(ip));
-        let networks_unreported = self.annotation(NETWORKS).is_some_and(asks_for_networks)
-            && !self.multus_addresses().into_iter().any(is_own);
+        // Multus can omit networks and addresses from its status, so the status cannot prove that
+        // an address is unused.
+        let networks_unreported = self.annotation(NETWORKS).is_some_and(asks_for_networks);
         let container = self
             .annotation(CONTAINER_ID)
             .filter(|id| id.len() <= MAX_CONTAINER_ID);

@@ -383,7 +383,7 @@ fn mapped_addresses_are_their_ipv4_form() {
 }
 
 #[test]
-fn networks_are_unreported_without_a_status_of_the_current_sandbox() {
+fn requested_networks_may_be_unreported_whatever_their_status_says() {
     let unreported = |annotations: serde_json::Value| {
         let facts = pod(
             json!({"metadata": {"annotations": annotations}, "spec": {"nodeName": "n"},
@@ -397,9 +397,10 @@ fn networks_are_unreported_without_a_status_of_the_current_sandbox() {
         assert!(unreported(json!({NETWORKS: "side", NETWORK_STATUS: lost})));
     }
     for key in [NETWORK_STATUS, NETWORKS_STATUS] {
-        assert!(!unreported(
+        assert!(unreported(
             json!({NETWORKS: "side", key: status("10.0.0.1")})
         ));
+        assert!(!unreported(json!({key: status("10.0.0.1")})));
     }
     assert!(!unreported(json!({NETWORKS: "[]"})) && !unreported(json!({})));
 }

@@ -1,6 +1,8 @@
 //! Evidence for addresses in Kubernetes objects, from the text of the objects to the releases that
 //! follow, on a live node and with all timers.
 
+mod multus;
+
 use std::io::Write as _;
 use std::path::PathBuf;
 
