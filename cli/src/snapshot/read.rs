@@ -1,8 +1,8 @@
 //! The one way to read the objects of a cluster or dump.
 //!
-//! Each command reads only what its question needs, and never asks for the API server's possibly
-//! outdated copy of a list. Most also read the pools and Calico's settings, and `-n` adds the
-//! namespaces. The module `narrow` describes the questions about one address, pod, node or handle.
+//! Each command reads only what its question needs, and asks only for consistent lists. Most also
+//! read the pools and Calico's settings, and `-n` adds the namespaces. The module `narrow` describes
+//! the questions about one address, pod, node or handle.
 //!
 //! | command | lists |
 //! |---|---|

@@ -4,13 +4,17 @@
 //!
 //! # Guarantees
 //!
-//! An address is released only if this evidence, which is newer than the decision, still proves that it
-//! is leaked. A read that fails keeps the address.
+//! An address is released only if this evidence, which is read after the decision, still proves that
+//! it is leaked. A read that fails keeps the address.
 //!
 //! # Assumptions
 //!
 //! A pod that starts after the recheck gets a new allocation. The release names the old one
 //! exactly, so it cannot affect the new one.
+//!
+//! The API server returns current objects. From Kubernetes 1.38, it answers these reads from its
+//! watch cache, which can lack a pod if the server kept running through a restore of etcd without a
+//! revision bump.
 
 mod nodes;
 mod rivals;

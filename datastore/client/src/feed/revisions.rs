@@ -2,6 +2,9 @@
 //!
 //! A watch from a revision that the server has not reached reports no error and no change. So the
 //! current revision is read after an outage, and from time to time while a kind is quiet.
+//!
+//! A restore can go unnoticed if the API server keeps running, or if etcd regains its old revision
+//! before that read.
 
 use std::sync::atomic::Ordering::Relaxed;
 
