@@ -109,44 +109,49 @@ impl Row {
         let mut kubectl = Command::new(tool("kubectl"));
         kubectl.args(["get", "--raw", "/api/v1/pods"]);
         kubectl.env_remove("KUBERC").env_remove("KUBECTL_KUBERC");
-        let ours = ipamctl(&["show", "--api-group", "crd.projectcalico.org/v1"]);
+        [self.faults_of("kubectl", kubectl), self.faults_of_ipamctl()].concat()
+    }
+
+    fn faults_of_ipamctl(&self) -> Vec<String> {
+        let command = ipamctl(&["show", "--api-group", "crd.projectcalico.org/v1"]);
+        self.faults_of("ipamctl", command)
+    }
+
+    fn faults_of(&self, program: &str, mut command: Command) -> Vec<String> {
         let mut faults = Vec::new();
-        for (program, mut command) in [("kubectl", kubectl), ("ipamctl", ours)] {
-            self.write_kubeconfig();
-            command
-                .env("HOME", self.mock.file("home"))
-                .envs(self.variables.clone())
-                .arg("--kubeconfig")
-                .arg(self.mock.file("kubeconfig"));
-            let (_, error, _) = result(&command.output().expect("runs"));
-            let seen = self.mock.seen();
-            let is_right = match self.outcome {
-                Answer(text) => {
-                    let has_token = |header: &str| header.starts_with("Bearer ");
-                    error.contains(text)
-                        && seen.iter().all(|r| has_token(r.header("authorization")))
-                }
-                Sent(headers) => {
-                    let has_all = |request: &Seen| {
-                        (headers.iter()).all(|(name, value)| request.header(name) == *value)
-                    };
-                    error.contains(REFUSAL) && !seen.is_empty() && seen.iter().all(has_all)
-                }
-                Refused(cause) => {
-                    seen.is_empty()
-                        && !error.is_empty()
-                        && !error.contains("alice")
-                        && (program == "kubectl" || error.contains(cause))
-                }
-            };
-            if !is_right {
-                let first = seen.first().map(|request| &request.headers);
-                faults.push(format!("{}: {program}: {error} {first:?}", self.name));
+        self.write_kubeconfig();
+        command
+            .env("HOME", self.mock.file("home"))
+            .envs(self.variables.clone())
+            .arg("--kubeconfig")
+            .arg(self.mock.file("kubeconfig"));
+        let (_, error, _) = result(&command.output().expect("runs"));
+        let seen = self.mock.seen();
+        let is_right = match self.outcome {
+            Answer(text) => {
+                let has_token = |header: &str| header.starts_with("Bearer ");
+                error.contains(text) && seen.iter().all(|r| has_token(r.header("authorization")))
             }
-            let has_run = std::fs::remove_file(self.mock.file("runs")).is_ok();
-            if has_run != self.runs_plugin {
-                faults.push(format!("{}: {program}: plugin ran: {has_run}", self.name));
+            Sent(headers) => {
+                let has_all = |request: &Seen| {
+                    (headers.iter()).all(|(name, value)| request.header(name) == *value)
+                };
+                error.contains(REFUSAL) && !seen.is_empty() && seen.iter().all(has_all)
             }
+            Refused(cause) => {
+                seen.is_empty()
+                    && !error.is_empty()
+                    && !error.contains("alice")
+                    && (program == "kubectl" || error.contains(cause))
+            }
+        };
+        if !is_right {
+            let first = seen.first().map(|request| &request.headers);
+            faults.push(format!("{}: {program}: {error} {first:?}", self.name));
+        }
+        let has_run = std::fs::remove_file(self.mock.file("runs")).is_ok();
+        if has_run != self.runs_plugin {
+            faults.push(format!("{}: {program}: plugin ran: {has_run}", self.name));
         }
         faults
     }

@@ -11,6 +11,11 @@ use serde_json::Value;
 
 const LOG_TARGET: &str = "ipam_datastore::live::connection";
 
+/// The start of the `apiVersion` of a `Preference`.
+const API_GROUP: &str = "kubectl.config.k8s.io/";
+const VERSION_WITHOUT_POLICY: &str = "v1alpha1";
+const KNOWN_VERSIONS: [&str; 3] = [VERSION_WITHOUT_POLICY, "v1beta1", "v1"];
+
 /// Why a plugin may not run. Each message follows the path of the file.
 #[derive(Debug, thiserror::Error)]
 enum Reason {
@@ -89,28 +94,49 @@ fn read_if_usable(file: &Path) -> Preference {
     })
 }
 
-/// Returns the first valid document of a file. They are parsed one by one, because an invalid one
-/// must not hide the next.
 fn read(file: &Path) -> Result<Preference, Reason> {
     let text = std::fs::read_to_string(file).map_err(Reason::Read)?;
     if text.trim().is_empty() {
         return Ok(Preference::default());
     }
-    let first = text.split("\n---").find_map(parse);
-    first.ok_or(Reason::NoPreference)
+    parse(&text).ok_or(Reason::NoPreference)
 }
 
-fn parse(document: &str) -> Option<Preference> {
-    // Unlike a struct, a value accepts a repeated key, of which the last one counts.
-    let value: Value = yaml_serde::from_str(document).ok()?;
-    if value["kind"] != "Preference" {
-        return None;
+/// Returns the first valid `Preference` of a known version. If no document has a known version, the
+/// others are read like `v1`, so that a later kubectl cannot turn the policy off by converting the
+/// file.
+fn parse(text: &str) -> Option<Preference> {
+    // The documents are parsed one by one, because an invalid one must not hide the next.
+    let (known, unknown): (Vec<_>, Vec<_>) = text
+        .split("\n---")
+        .filter_map(Document::parse)
+        .partition(|document| KNOWN_VERSIONS.contains(&document.version.as_str()));
+    let documents = if known.is_empty() { unknown } else { known };
+    documents.into_iter().find_map(Document::into_preference)
+}
+
+/// A document of the kind `Preference` in kubectl's API group.
+struct Document {
+    version: String,
+    content: Value,
+}
+
+impl Document {
+    fn parse(text: &str) -> Option<Self> {
+        // Unlike a struct, a value accepts a repeated key, of which the last one counts.
+        let content: Value = yaml_serde::from_str(text).ok()?;
+        let version = content["apiVersion"]
+            .as_str()?
+            .strip_prefix(API_GROUP)?
+            .to_owned();
+        (content["kind"] == "Preference").then_some(Self { version, content })
     }
-    match value["apiVersion"].as_str()? {
-        "kubectl.config.k8s.io/v1beta1" => serde_json::from_value(value).ok(),
-        // This version has no policy.
-        "kubectl.config.k8s.io/v1alpha1" => Some(Preference::default()),
-        _ => None,
+
+    fn into_preference(self) -> Option<Preference> {
+        if self.version == VERSION_WITHOUT_POLICY {
+            return Some(Preference::default());
+        }
+        serde_json::from_value(self.content).ok()
     }
 }
 

@@ -68,6 +68,40 @@ async fn the_first_valid_policy_is_obeyed() {
     assert_outcomes(&rows);
 }
 
+/// kubectl is left out, because the one of the tests is older than the version `v1`.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_policy_of_a_later_version_is_obeyed() {
+    let allow = |version: &str| HEAD.replace("v1beta1", version);
+    let deny = |version: &str| allow(version) + DENY;
+    let only = |command: &str| {
+        let list = format!("credentialPluginAllowlist: [{{command: {command}}}]");
+        format!("{}credentialPluginPolicy: Allowlist\n{list}", allow("v1"))
+    };
+    let other_group = deny("v1").replace("kubectl.", "other.");
+    let other_kind = deny("v1").replace("Preference", "Other");
+    for (name, documents, outcome) in [
+        ("v1 denies", vec![deny("v1")], DENIED),
+        ("v1 has no policy", vec![allow("v1")], RUNS),
+        ("v1 lists it", vec![only("sh")], RUNS),
+        ("v1 lists another", vec![only("x")], NOT_LISTED),
+        ("v1 is first", vec![deny("v1"), allow("v1beta1")], DENIED),
+        ("only unknown", vec![deny("v2"), allow("v3")], DENIED),
+        ("known is second", vec![deny("v2"), allow("v1")], RUNS),
+        (
+            "oldest is second",
+            vec![deny("v2"), allow("v1alpha1")],
+            RUNS,
+        ),
+        ("others", vec![other_group, other_kind, allow("v2")], RUNS),
+    ] {
+        let mut row = with_kuberc(name, &documents.join("---\n"), outcome).await;
+        assert_eq!(row.faults_of_ipamctl(), [""; 0]);
+        let path = row.mock.file(IN_HOME).display().to_string();
+        row.variables.push(("KUBERC", path));
+        assert_eq!(row.faults_of_ipamctl(), [""; 0]);
+    }
+}
+
 /// The folders `bin` and `other` of the mock each have a link `login` to the shell, and only `bin`
 /// is in `PATH`. In a command or an entry, `@` is the folder of the mock.
 #[tokio::test(flavor = "multi_thread")]
