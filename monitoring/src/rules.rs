@@ -258,7 +258,7 @@ alerts! {
         "This does not cause incorrect releases, but metrics and Events are duplicated. Run \
          `ipamctl status` to see whether ipam-operator is installed in more than one namespace.";
     IPAMOperatorNoClusterSeries Warning "15m"
-        "max by (cluster) (up{$sel}) == 1 unless on (cluster) ipam_ippool_size{$sel}"
+        "max by (cluster) (up{$sel}) == 1 unless on (cluster) ipam_ippool_allocatable{$sel}"
         "ipam-operator$cluster is running but exports no IP pool metrics."
         "The operator's caches have not synced since it started, there is no leader, or the \
          cluster has no IP pool. The operator is not releasing leaked addresses. Run `ipamctl \
@@ -317,7 +317,7 @@ alerts! {
     IPAMOperatorWritesForbidden Warning "15m"
         "m(ipam_operator_condition{condition=\"WritesPermitted\"}) == 0 and on (cluster, namespace) \
          M(ipam_operator_mode{mode=\"enforce\"}) == 1"
-        "The API server refuses writes of ipam-operator$cluster."
+        "The API server is rejecting writes from ipam-operator$cluster."
         "The operator may be unable to release leaked addresses. Run `ipamctl status` to see the \
          server's message, which names the admission policy, webhook or permission.";
     IPAMOperatorReleasesFailing Warning "30m"

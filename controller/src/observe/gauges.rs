@@ -190,6 +190,11 @@ impl<'a> Gauges<'a> {
             .into_iter()
             .flat_map(|family| enabled(&rows, family))
             .collect();
+        // Unlike the counts, the rows include terminating pools.
+        for row in &rows {
+            let is_open = open.iter().any(|pool| pool.name == row.key);
+            out.count(&series::POOL_ALLOCATABLE, &[&row.key], is_open);
+        }
         let in_blocks = self.in_blocks();
         for (name, id, counts) in self.pool_counts().iter().copied() {
             let Some(pool) = rows.iter().find(|r| r.key == name).map(|r| &r.value) else {
@@ -201,11 +206,6 @@ impl<'a> Gauges<'a> {
                 &series::POOL_INFO,
                 &labels.each_ref().map(String::as_str),
                 1.0,
-            );
-            out.count(
-                &series::POOL_ALLOCATABLE,
-                &[name],
-                open.iter().any(|e| e.name == name),
             );
             out.set(&series::POOL_AVAILABLE, &[name], counts.available as f64);
             out.set(
