@@ -42,7 +42,7 @@ impl BlockTable {
     /// Adds a block and checks it.
     pub(super) fn add_row(&mut self, row: &Row<BlockKind>, reserved: &Ranges) {
         let name = ObjectName::of_block(row.key);
-        for defect in row.value.defects(Time::MAX_UTC) {
+        for defect in row.value.structural_defects() {
             let kind = if defect.bad {
                 FindingKind::BadObject
             } else {
@@ -51,8 +51,12 @@ impl BlockTable {
             self.findings
                 .push(Finding::new(kind, name.clone(), defect.message));
         }
+        // An entry that no address uses does no harm, whatever it contains.
+        let used = row.value.used_attributes();
         for (index, entry) in (0u32..).zip(&row.value.attributes) {
-            if let Some(released_at) = entry.released_at {
+            if let Some(released_at) = entry.released_at
+                && used.contains(&index)
+            {
                 self.released.push(ReleasedEntry {
                     block: row.key,
                     index,

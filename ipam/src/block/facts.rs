@@ -27,19 +27,8 @@ impl Block {
     /// Returns all violated invariants. A release time in the future is reported if it is more than
     /// 5 seconds after `now`.
     pub fn defects(&self, now: Time) -> Vec<BlockDefect> {
-        let mut defects = Vec::new();
-        let size = self.cidr.size();
-        if self.allocations.len() != size as usize {
-            let entries = quantity(self.allocations.len(), "entry", "entries");
-            defects.push(BlockDefect::severe(format!(
-                "allocations has {entries}, not {size}"
-            )));
-        }
-        if let Err(e) = self.may_assign() {
-            defects.push(BlockDefect::minor(e.to_string()));
-        }
-        let used = self.check_allocations(&mut defects);
-        let queued = self.check_queue(&mut defects);
+        let mut defects = self.structural_defects();
+        let used = self.used_attributes();
         for (index, entry) in (0u32..).zip(&self.attributes) {
             if !used.contains(&index) {
                 defects.push(BlockDefect::minor(format!(
@@ -53,6 +42,29 @@ impl Block {
                 defects.push(BlockDefect::minor(message));
             }
         }
+        defects
+    }
+
+    /// Returns the indexes of the attribute entries that addresses use.
+    pub(crate) fn used_attributes(&self) -> BTreeSet<u32> {
+        self.allocations.iter().flatten().copied().collect()
+    }
+
+    /// Returns the defects other than unused attribute entries and release times in the future.
+    pub(crate) fn structural_defects(&self) -> Vec<BlockDefect> {
+        let mut defects = Vec::new();
+        let size = self.cidr.size();
+        if self.allocations.len() != size as usize {
+            let entries = quantity(self.allocations.len(), "entry", "entries");
+            defects.push(BlockDefect::severe(format!(
+                "allocations has {entries}, not {size}"
+            )));
+        }
+        if let Err(e) = self.may_assign() {
+            defects.push(BlockDefect::minor(e.to_string()));
+        }
+        self.check_allocations(&mut defects);
+        let queued = self.check_queue(&mut defects);
         let lost = (0u32..)
             .zip(&self.allocations)
             .filter(|(ordinal, index)| index.is_none() && !queued.contains(ordinal))
@@ -66,10 +78,8 @@ impl Block {
         defects
     }
 
-    /// Reports allocations without an attribute entry. Returns the indexes that allocations refer
-    /// to.
-    fn check_allocations(&self, defects: &mut Vec<BlockDefect>) -> BTreeSet<u32> {
-        let mut used = BTreeSet::new();
+    /// Reports allocations without an attribute entry.
+    fn check_allocations(&self, defects: &mut Vec<BlockDefect>) {
         for (ordinal, index) in self.allocations.iter().enumerate() {
             let Some(index) = *index else { continue };
             if index as usize >= self.attributes.len() {
@@ -77,9 +87,7 @@ impl Block {
                     "allocations[{ordinal}] refers to attributes[{index}], which does not exist"
                 )));
             }
-            used.insert(index);
         }
-        used
     }
 
     /// Reports ordinals that must not be in the queue of free addresses. Returns all that are in

@@ -5,6 +5,7 @@ use ipam_tests::lab::objects::{calico, node, pod};
 use serde_json::{Value, json};
 
 use crate::support::cluster::Examined as _;
+use crate::support::fixtures::{of_pod, roomy};
 use crate::support::printed::Printed;
 use crate::support::shell::{NOW, dump, name, run};
 use crate::support::wording::wording;
@@ -54,7 +55,7 @@ fn invalid_blocks_are_reported() {
             "bad-object",
         ),
         (
-            block(none.clone(), json!([0, 1, 2, 3]), json!([{}])),
+            block(none.clone(), json!([0, 1, 2]), json!([{}])),
             "block-invalid",
         ),
         (
@@ -108,6 +109,21 @@ fn invalid_blocks_are_reported() {
             },
             "{block}: {found:?} instead of {problem:?}: {text}"
         );
+    }
+}
+
+#[test]
+fn an_attribute_that_no_address_uses_is_no_finding() {
+    let freed_by_hand = json!({"handle_id": "gone", "secondary": of_pod("gone", "a")});
+    let released_ahead = json!({"releasedAt": "2026-11-29T21:00:00Z"});
+    for attribute in [freed_by_hand, released_ahead] {
+        let cluster = roomy()
+            .complete()
+            .block("10.0.0.8/29", "a", &[])
+            .spec(json!({"attributes": [attribute]}));
+        cluster.finds(0, &[]);
+        let loses_address = cluster.spec(json!({"unallocated": [1, 2, 3, 4, 5, 6, 7]}));
+        loses_address.finds(2, &["block-invalid"]);
     }
 }
 
