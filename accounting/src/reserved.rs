@@ -32,8 +32,15 @@ fn without_padding(cidr: &str) -> Option<String> {
 /// and host bits are ignored. Returns `None` for an empty or invalid entry.
 pub fn parse_entry(entry: &str) -> Option<IpNet> {
     let text = entry.trim();
-    let net = parse_padded_cidr(text).or_else(|| text.parse::<IpAddr>().ok().map(IpNet::from))?;
-    Some(net.trunc())
+    let Some((address, length)) = text.split_once('/') else {
+        return text.parse::<IpAddr>().ok().map(IpNet::from);
+    };
+    // Calico accepts any number of leading zeros in the prefix length, but no sign.
+    if length.starts_with('+') {
+        return None;
+    }
+    let length: u8 = length.parse().ok()?;
+    parse_padded_cidr(&format!("{address}/{length}")).map(|net| net.trunc())
 }
 
 /// Returns the addresses that the entries cover; invalid entries are skipped.
@@ -100,6 +107,21 @@ mod tests {
             assert_eq!(parse_entry(padded), Some(plain.parse().expect("a CIDR")));
         }
         for rubbish in ["0010.0.0.0/8", "+10.0.0.0/8", "010..0.0/8", "010.0.0.1"] {
+            assert_eq!(parse_entry(rubbish), None, "{rubbish}");
+        }
+    }
+
+    #[test]
+    fn only_a_reservation_may_pad_its_prefix_length_freely() {
+        for (padded, plain) in [
+            ("10.0.0.16/028", "10.0.0.16/28"),
+            ("10.0.0.0/0000", "0.0.0.0/0"),
+            ("fd00::/0120", "fd00::/120"),
+        ] {
+            assert_eq!(parse_entry(padded), Some(plain.parse().expect("a CIDR")));
+            assert_eq!(parse_padded_cidr(padded), None, "{padded}");
+        }
+        for rubbish in ["10.0.0.0/033", "10.0.0.0/+28", "10.0.0.0/", "10.0.0.0/ 28"] {
             assert_eq!(parse_entry(rubbish), None, "{rubbish}");
         }
     }

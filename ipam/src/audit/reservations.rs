@@ -2,14 +2,14 @@
 
 use std::net::IpAddr;
 
-use ipnet::IpNet;
+use ipam_accounting::reserved::parse_entry;
 
 use super::finding::{Finding, FindingKind, ObjectName};
 use crate::model::ReservationKind;
 use crate::store::{Kind as _, Row};
 
 /// Returns a finding for each invalid entry of a reservation.
-pub(super) fn invalid_entries(row: &Row<ReservationKind>) -> impl Iterator<Item = Finding> {
+pub(crate) fn invalid_entries(row: &Row<ReservationKind>) -> impl Iterator<Item = Finding> {
     row.value.entries.iter().filter(|entry| !is_valid(entry)).map(|entry| {
         let object = ObjectName::new(ReservationKind::NAME, &row.key);
         let message = format!(
@@ -20,16 +20,11 @@ pub(super) fn invalid_entries(row: &Row<ReservationKind>) -> impl Iterator<Item 
 }
 
 /// Returns whether Calico's plugin accepts an entry. Unlike our counts, it rejects leading zeros in
-/// an octet, and accepts any number of them in the prefix length.
+/// an octet.
 fn is_valid(entry: &str) -> bool {
     let entry = entry.trim();
-    let Some((address, length)) = entry.split_once('/') else {
-        return entry.is_empty() || entry.parse::<IpAddr>().is_ok();
-    };
-    match (address.parse(), length.parse()) {
-        (Ok(address), Ok(bits)) => !length.starts_with('+') && IpNet::new(address, bits).is_ok(),
-        _ => false,
-    }
+    let address = entry.split_once('/').map_or(entry, |(address, _)| address);
+    entry.is_empty() || address.parse::<IpAddr>().is_ok() && parse_entry(entry).is_some()
 }
 
 #[cfg(test)]
