@@ -28,8 +28,8 @@ pub(super) enum CredentialError {
     Plugin { program: String, cause: PluginError },
     #[error(transparent)]
     Oidc(#[from] OidcError),
-    #[error("the token contains a character that is not permitted in a header")]
-    InvalidToken,
+    #[error(transparent)]
+    InvalidToken(#[from] InvalidToken),
     #[error("{}", cause.0)]
     NoThread { cause: ConnectError },
     #[error("no credentials received within {} s", RENEWAL_TIMEOUT.as_secs())]
@@ -62,14 +62,20 @@ impl Credential {
 
     /// Returns the value of the header `Authorization`, if there is a token.
     pub(super) fn bearer(&self) -> Result<Option<HeaderValue>, CredentialError> {
-        let Some(token) = &self.token else {
-            return Ok(None);
-        };
-        let mut header = HeaderValue::try_from(format!("Bearer {token}"))
-            .map_err(|_| CredentialError::InvalidToken)?;
-        header.set_sensitive(true);
-        Ok(Some(header))
+        Ok(self.token.as_deref().map(bearer_header).transpose()?)
     }
+}
+
+/// A token that cannot be sent.
+#[derive(Debug, thiserror::Error)]
+#[error("the token contains a character that is not permitted in a header")]
+pub(super) struct InvalidToken;
+
+/// Returns the value of the header `Authorization` for a token.
+pub(super) fn bearer_header(token: &str) -> Result<HeaderValue, InvalidToken> {
+    let mut header = HeaderValue::from_str(&format!("Bearer {token}")).map_err(|_| InvalidToken)?;
+    header.set_sensitive(true);
+    Ok(header)
 }
 
 #[derive(Clone)]

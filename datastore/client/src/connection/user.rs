@@ -2,11 +2,12 @@
 //!
 //! kube sends them also without TLS, and picks one of several by an order of its own.
 
+use http::Uri;
 use http::uri::Scheme;
-use http::{HeaderValue, Uri};
 use kube::config::AuthInfo;
 use secrecy::{ExposeSecret as _, SecretString};
 
+use super::credentials::{InvalidToken, bearer_header};
 use super::oidc;
 
 /// Why the user of a kubeconfig cannot be used.
@@ -20,11 +21,8 @@ pub(super) enum UserError {
     UnreadableTokenFile(String, #[source] std::io::Error),
     #[error("the token file {0} is empty")]
     EmptyTokenFile(String),
-    #[error(
-        "the token contains a character that is not permitted in a header, such as a curly quote or \
-         a line break: copy the token again"
-    )]
-    InvalidToken,
+    #[error("{0}, such as a curly quote or a line break: copy the token again")]
+    InvalidToken(InvalidToken),
 }
 
 /// Returns what identifies `user` to `server`: at most one source of the header `Authorization`,
@@ -38,10 +36,8 @@ pub(super) fn for_server(mut user: AuthInfo, server: &Uri) -> Result<AuthInfo, U
     }
     prefer_token_file(&mut user)?;
     // kube would panic on such a token.
-    if let Some(token) = &user.token
-        && HeaderValue::from_str(token.expose_secret()).is_err()
-    {
-        return Err(UserError::InvalidToken);
+    if let Some(token) = &user.token {
+        bearer_header(token.expose_secret()).map_err(UserError::InvalidToken)?;
     }
     if user.username.is_some() {
         user.password.get_or_insert_default();
@@ -185,7 +181,7 @@ mod tests {
         }
         for token in ["\u{201c}abc\u{201d}", "a\nbc", "abc\u{200b}"] {
             assert!(
-                matches!(sent(token), Err(UserError::InvalidToken)),
+                matches!(sent(token), Err(UserError::InvalidToken(_))),
                 "{token:?}"
             );
         }
