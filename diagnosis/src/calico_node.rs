@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::fatal_reservation::FatalReservation;
 use crate::step::first_steps;
 use crate::{Command, Facts, Step, changes};
 
@@ -48,21 +49,22 @@ impl DaemonSet {
 
 /// Returns the steps that restart calico-node on nodes.
 pub(crate) fn restart_calico<'n>(
+    facts: &Facts<'_>,
     nodes: impl IntoIterator<Item = &'n str>,
     effect: &str,
 ) -> Vec<Step> {
-    first_steps(
-        nodes
-            .into_iter()
-            .collect::<BTreeSet<_>>()
-            .into_iter()
-            .map(|node| {
-                Step::run(
-                    format!("restart calico-node on node {node}"),
-                    changes::restart_calico_node(node),
-                )
-                .after_checking(INTERRUPTION)
-                .with_effect(effect)
-            }),
-    )
+    let nodes: BTreeSet<_> = nodes.into_iter().collect();
+    if !nodes.is_empty()
+        && let Some(reservation) = FatalReservation::find(facts)
+    {
+        return vec![reservation.instead_of("restart calico-node")];
+    }
+    first_steps(nodes.into_iter().map(|node| {
+        Step::run(
+            format!("restart calico-node on node {node}"),
+            changes::restart_calico_node(node),
+        )
+        .after_checking(INTERRUPTION)
+        .with_effect(effect)
+    }))
 }

@@ -18,7 +18,7 @@ use ipam_inspect::opt_outs::ActiveOptOuts;
 use ipam_inspect::pod_events::PodEvents;
 use ipam_inspect::release_rules::ReleaseRules;
 use ipam_objects::ApiGroup;
-use ipam_objects::capabilities::{Capabilities, skips_invalid_reservations};
+use ipam_objects::capabilities::Capabilities;
 use ipam_objects::networks::{CalicoConfig, NetworkConfig, networks_in_files};
 use ipam_objects::update::ControllerSettings;
 use ipnet::IpNet;
@@ -205,15 +205,6 @@ impl<'a> Facts<'a> {
                 .holds
                 .reservations
                 .contains_key(&finding.object.name)
-    }
-
-    /// Returns whether such an entry may crash the plugin for every new pod.
-    pub(crate) fn has_fatal_reservation(&self) -> bool {
-        let findings = self.findings.unwrap_or_default();
-        !skips_invalid_reservations(self.calico)
-            && findings
-                .iter()
-                .any(|finding| self.is_invalid_entry(finding))
     }
 
     pub(crate) fn is_reserved(&self, net: IpNet) -> bool {

@@ -31,6 +31,7 @@ mod calico_node;
 mod cut_off;
 pub mod drain;
 mod facts;
+mod fatal_reservation;
 mod figures;
 mod findings;
 mod leaks;

@@ -14,6 +14,7 @@ use ipnet::IpNet;
 use serde_json::json;
 
 use crate::calico_node::DaemonSet;
+use crate::fatal_reservation::FatalReservation;
 use crate::{Affected, Facts, Step, changes, runbooks};
 
 /// Maximum number of objects that one command names.
@@ -234,12 +235,23 @@ impl Namings {
     }
 
     /// Returns the steps that replace each list by what `new` makes of it.
+    ///
+    /// # Errors
+    /// They would restart pods or calico-node, which a reservation forbids.
     pub(crate) fn steps(
         &self,
         facts: &Facts<'_>,
         family: Family,
         new: impl Fn(&[String]) -> Vec<String>,
-    ) -> Vec<Step> {
+    ) -> Result<Vec<Step>, FatalReservation> {
+        let needs_restart = self.0.iter().any(|(naming, pods)| match naming.by {
+            NamedBy::Namespace(_) => false,
+            NamedBy::CniConfig => true,
+            NamedBy::Pod { .. } => pods.is_empty(),
+        });
+        if needs_restart && let Some(reservation) = FatalReservation::find(facts) {
+            return Err(reservation);
+        }
         let key = POOLS[usize::from(family == Family::V6)];
         let mut namespaces = BTreeMap::<String, Vec<&str>>::new();
         let mut steps = Vec::new();
@@ -261,7 +273,7 @@ impl Namings {
                 Step::run("specify the pool in the namespace's annotation", command)
             })
         });
-        of_namespaces.chain(steps).collect()
+        Ok(of_namespaces.chain(steps).collect())
     }
 }
 
@@ -315,7 +327,8 @@ fn in_pods(
     if pods.is_empty() {
         return vec![Step::see(
             format!(
-                "set the annotation {key} to {list} in the pod template. This restarts the pods"
+                "set the annotation {key} to {list} in the pod template. This restarts the pods, \
+                 and bypasses disruption budgets"
             ),
             runbooks::RESTART,
         )];

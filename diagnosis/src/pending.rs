@@ -8,7 +8,10 @@ use ipam_accounting::inventory::Slot;
 use ipam_accounting::{Evidence as _, Inventory, Time};
 use ipam_dump::Dump;
 use ipam_inspect::sandboxes::SandboxFailure;
-use ipam_objects::requests::{InvalidAnnotation, PodRequest, RequestAnnotations};
+use ipam_objects::requests::{
+    InvalidAnnotation, PodRequest, RequestAnnotations, controller_of_waiting,
+};
+use ipam_objects::workloads::Workload;
 
 use crate::message::{
     is_ipam_error, lacks_calico_node, of_plugin, other_network, precedes_allocation,
@@ -28,6 +31,8 @@ pub(crate) struct Pod<'a> {
     pub name: &'a str,
     pub node: NodeId,
     pub facts: &'a PodFacts,
+    /// Known only for a waiting pod whose requests were read.
+    pub controller: Option<&'a Workload>,
     pub request: Result<PodRequest, InvalidAnnotation>,
     pub is_young: bool,
     /// Whether calico-node may still be starting on its node.
@@ -149,7 +154,7 @@ pub(crate) fn pods_of<'a>(cache: &'a Inventory, dump: &'a Dump) -> impl Iterator
 /// Returns a pod that has a node, so far without its age and its events.
 pub(crate) fn find_pod<'a>(
     cache: &'a Inventory,
-    dump: &Dump,
+    dump: &'a Dump,
     (namespace, name): (&'a str, &'a str),
 ) -> Option<Pod<'a>> {
     let id = cache.pod_id(namespace, name)?;
@@ -162,6 +167,7 @@ pub(crate) fn find_pod<'a>(
         name,
         node: facts.node?,
         facts,
+        controller: controller_of_waiting(&dump.requests, namespace, name),
         request: dump.requests.of(namespace, name),
         is_young: false,
         is_node_joining: false,
@@ -211,6 +217,7 @@ pub(crate) fn stuck_by_cache<'a>(facts: &Facts<'a>) -> Vec<Pod<'a>> {
                 name,
                 node,
                 facts: pod,
+                controller: None,
                 request: RequestAnnotations::default().request(None),
                 is_young: false,
                 is_node_joining: false,

@@ -4,6 +4,7 @@
 //!
 //! * A pod is ended only if the datastore is open, every address in use is protected, and a
 //!   successor on the same node has room. Otherwise, the steps for that come first.
+//! * No pod or tunnel gives up its address while a reservation may crash Calico.
 //! * A step ends one pod, or rolls out one workload. Another diagnosis follows a single pod.
 //! * No pod is ended whose successor may use a VXLAN pool on a node without a pool for its tunnel.
 //! * No pod is ended whose address somebody else uses, if IPAM could then assign the address.
@@ -23,6 +24,7 @@ use ipam_accounting::facts::{NodeId, PodId};
 use ipam_accounting::plural::quantity;
 
 pub(crate) use self::successors::{Obstacle, Successors};
+use crate::fatal_reservation::FatalReservation;
 use crate::need::Tight;
 use crate::room::Key;
 use crate::room_advice::RoomAdvice;
@@ -53,6 +55,7 @@ pub(crate) struct Restarts<'a> {
     successors: Option<Successors<'a>>,
     /// The steps that lift the lock, if there is one.
     unlocking: Vec<Step>,
+    fatal_reservation: Option<FatalReservation>,
     /// What a person must make sure of before any pod of this cluster is ended.
     condition: Option<String>,
     advice: OnceCell<Option<RoomAdvice<'a>>>,
@@ -73,6 +76,7 @@ impl<'a> Restarts<'a> {
                 .then(|| Successors::new(facts, requests, trial)),
             protection: protection.unwrap_or_default(),
             unlocking: unlocking::steps(facts),
+            fatal_reservation: FatalReservation::find(facts),
             condition: cut_off::condition_of_replacement(facts),
             advice: OnceCell::new(),
             room: RefCell::default(),
@@ -101,6 +105,10 @@ impl<'a> Restarts<'a> {
             });
             steps.extend(self.unlocking.clone());
             steps.push(again("pods cannot start while the datastore is locked"));
+            return steps;
+        }
+        if let Some(reservation) = &self.fatal_reservation {
+            steps.push(reservation.instead_of("restart any pod"));
             return steps;
         }
         let mut pods = restart.pods.clone();

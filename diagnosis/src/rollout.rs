@@ -10,9 +10,10 @@ pub(crate) fn rolls(workload: &Workload) -> bool {
     kinds.into_iter().any(|kind| workload.is("apps", kind))
 }
 
-/// What a person must know first. The strategies of workloads are not read.
+/// What a person must know first. Neither strategies nor disruption budgets are read.
 pub(crate) const STRATEGY: &str = "the update strategy is acceptable. Unlike RollingUpdate, \
-    Recreate stops all replicas at the same time, and OnDelete does not restart any";
+    Recreate stops all replicas at the same time, and OnDelete does not restart any. A rollout \
+    bypasses disruption budgets";
 
 /// Returns the steps that restart a workload, and wait for that.
 pub(crate) fn steps(namespace: &str, workload: &Workload, effect: &str) -> [Step; 2] {

@@ -428,7 +428,11 @@ impl<'a> Shortages<'a> {
             let nodes: BTreeSet<_> = tunnels
                 .map(|finding| finding.object.name.as_str())
                 .collect();
-            add_tunnels(&mut problem, &nodes.into_iter().collect::<Vec<_>>());
+            add_tunnels(
+                &self.facts,
+                &mut problem,
+                &nodes.into_iter().collect::<Vec<_>>(),
+            );
             (key, problem)
         });
         problems.collect()
@@ -534,7 +538,7 @@ pub(crate) fn pool_name(facts: &Facts<'_>, cidr: IpNet) -> String {
 }
 
 /// Adds to the problem of a shortage that these nodes get no address for a tunnel either.
-fn add_tunnels(problem: &mut Problem, nodes: &[&str]) {
+fn add_tunnels(facts: &Facts<'_>, problem: &mut Problem, nodes: &[&str]) {
     if nodes.is_empty() {
         return;
     }
@@ -544,6 +548,10 @@ fn add_tunnels(problem: &mut Problem, nodes: &[&str]) {
     problem
         .evidence
         .insert(0, format!("{count} cannot get a tunnel address either"));
-    let restarts = restart_calico(nodes.iter().copied(), "gives the node its tunnel address");
+    let restarts = restart_calico(
+        facts,
+        nodes.iter().copied(),
+        "gives the node its tunnel address",
+    );
     problem.steps.extend(restarts);
 }

@@ -17,7 +17,7 @@ mod overlaps;
 mod pods;
 mod pools;
 mod read;
-mod reservations;
+pub(crate) mod reservations;
 mod rows;
 pub(crate) mod scope;
 mod services;

@@ -31,6 +31,7 @@ pub(crate) use self::demand::{families_in_use, usual_families};
 pub use self::limit::Limit;
 pub use self::survey::{NodeRoom, PoolRoom, Survey};
 use crate::assign::{AssignmentSnapshot, AutoAssign, KnownPools, RoomQuestion};
+use crate::audit::reservations::invalid_entries;
 use crate::block::{Attribute, Block, HostReserve};
 use crate::block_index::BlockIndex;
 use crate::clock::{Clock, Time};
@@ -283,6 +284,16 @@ impl Capacity {
     /// Returns the addresses of all reservations.
     pub(crate) fn reserved(&self) -> &Ranges {
         &self.snapshot.reserved
+    }
+
+    /// Returns the name of the first reservation with an entry that Calico cannot parse.
+    // Public only for the other crates of this repository.
+    #[doc(hidden)]
+    pub fn invalid_reservation(&self) -> Option<&str> {
+        self.reservations
+            .iter()
+            .find(|row| invalid_entries(row).next().is_some())
+            .map(|row| row.key.as_str())
     }
 
     /// Returns the room for one family of a request, on a node with these labels. The search for

@@ -1,8 +1,9 @@
 //! `drain` on dumps: what keeps a pool from being deleted, and the commands that it prints.
 
+mod controllers;
 mod guard;
 mod live;
-mod outages;
+pub mod outages;
 mod permissions;
 mod planned_pools;
 mod races;
@@ -157,6 +158,21 @@ fn only_a_disabled_and_unused_pool_may_be_deleted() {
     let (list, code) = listed(Some(&enabled(drained())), DRAIN);
     let disable = r#"kubectl patch ippools.crd.projectcalico.org/old --type merge -p '{"spec":{"disabled":true}}'"#;
     assert_eq!((commands(&list), code), (vec![disable], 2));
+}
+
+#[test]
+fn an_address_that_multus_does_not_list_belongs_to_a_secondary_network() {
+    let of_multus = |primary: &str| {
+        let status = json!([{"ips": [primary]}]).to_string();
+        drained()
+            .block("10.0.0.0/29", "a", &[owner("x")])
+            .pod("x", "a", primary)
+            .with(owned("batch/v1", "Job", "j"))
+            .annotated("k8s.v1.cni.cncf.io/networks", "side")
+            .annotated("k8s.v1.cni.cncf.io/network-status", &status)
+    };
+    is_kept_by(&of_multus("10.9.0.1"), "secondary-network Job/j", &[]);
+    is_kept_by(&of_multus("10.0.0.0"), "job Job/j", &[]);
 }
 
 #[test]

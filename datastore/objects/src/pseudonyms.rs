@@ -139,6 +139,7 @@ impl Pseudonyms {
         for owner in owners.and_then(Value::as_array_mut).into_iter().flatten() {
             let kind = match owner["kind"].as_str() {
                 Some("Node") => "node",
+                Some("Pod") => "pod",
                 Some("VirtualMachine" | "VirtualMachineInstance") => "vm",
                 _ => "workload",
             };
@@ -395,5 +396,19 @@ mod tests {
         let id = Pseudonyms::default().handle("a.vmi.vmi.secret.db");
         assert!(id.starts_with("a.vmi.") && !id.contains("secret"), "{id}");
         assert_eq!(vm_of_handle(&id), None);
+    }
+
+    #[test]
+    fn a_launcher_keeps_its_pseudonym_as_the_owner_of_a_pod() {
+        let names = Pseudonyms::default();
+        let name = "virt-launcher-secret-x7k2p";
+        let launcher = names.core(json!({"kind": "Pod", "metadata": {"name": name}}));
+        let disk = names.core(
+            json!({"kind": "Pod", "metadata": {"name": "hp-volume-q4w8z",
+            "ownerReferences": [{"kind": "Pod", "name": name}]}}),
+        );
+        let owner = &disk["metadata"]["ownerReferences"][0];
+        assert_eq!(owner["name"], launcher["metadata"]["name"]);
+        assert!(!disk.to_string().contains("secret"), "{disk}");
     }
 }

@@ -151,7 +151,7 @@ pub struct PodGroup {
 #[derive(Clone, Debug, Default)]
 pub struct PodRequests {
     /// Waiting pods by `namespace/name`.
-    waiting: BTreeMap<String, RequestAnnotations>,
+    waiting: BTreeMap<String, PodGroup>,
     /// Pods whose sandboxes have to be removed, by `namespace/name`.
     teardowns: BTreeMap<String, Teardown>,
     namespaces: BTreeMap<String, RequestAnnotations>,
@@ -273,7 +273,7 @@ impl PodRequests {
     pub fn of(&self, namespace: &str, pod: &str) -> Result<PodRequest, InvalidAnnotation> {
         let own = self.waiting.get(&format!("{namespace}/{pod}"));
         let none = RequestAnnotations::default();
-        let own = own.unwrap_or(&none);
+        let own = own.map_or(&none, |group| &group.annotations);
         own.request(self.namespaces.get(namespace))
     }
 }
@@ -286,6 +286,7 @@ pub fn restrict_requests(requests: &mut PodRequests, calico: &Capabilities) {
     for annotations in requests
         .waiting
         .values_mut()
+        .map(|group| &mut group.annotations)
         .chain(requests.namespaces.values_mut())
     {
         annotations.set(FAMILIES, None);
@@ -297,6 +298,16 @@ pub fn restrict_requests(requests: &mut PodRequests, calico: &Capabilities) {
     for (namespace, served) in std::mem::take(&mut requests.chosen_families) {
         add_families(&mut requests.families, namespace, served);
     }
+}
+
+/// Returns the controller of a pod that waits for an address, if it has one.
+pub fn controller_of_waiting<'a>(
+    requests: &'a PodRequests,
+    namespace: &str,
+    pod: &str,
+) -> Option<&'a Workload> {
+    let group = requests.waiting.get(&format!("{namespace}/{pod}"))?;
+    group.workload.as_ref()
 }
 
 /// Records that the annotations of a namespace are unknown.
@@ -343,10 +354,9 @@ pub fn add_requester(requests: &mut PodRequests, namespace: &str, name: &str, ob
             served,
         } => {
             if waits {
-                let annotations = group.annotations.clone();
                 requests
                     .waiting
-                    .insert(format!("{namespace}/{name}"), annotations);
+                    .insert(format!("{namespace}/{name}"), group.clone());
             }
             if let Some(teardown) = teardown {
                 requests

@@ -13,8 +13,10 @@ use ipam_objects::networks::{NetworkConfig, Networks};
 use super::pool::Drained;
 use crate::Lock;
 use crate::drain::DrainInput;
+use crate::fatal_reservation::FatalReservation;
 
-/// Something that may hide a user of the pool. It is displayed as a clause with its remedy.
+/// Something that may hide a user of the pool, or keeps its users from moving. It is displayed as a
+/// clause with its remedy.
 pub(super) enum Doubt {
     MissingKinds {
         kinds: Vec<&'static str>,
@@ -32,6 +34,7 @@ pub(super) enum Doubt {
     Locked {
         origin: String,
     },
+    FatalReservation(FatalReservation),
     /// The enabled pool with this name overlaps the pool.
     OverlappingPool(String),
     /// Another IPAM assigns the addresses of the pool.
@@ -58,6 +61,7 @@ pub(super) fn doubts(input: &DrainInput<'_>, pool: &Drained) -> Vec<Doubt> {
             origin: origin.clone(),
         });
     }
+    doubts.extend(FatalReservation::find(&input.facts).map(Doubt::FatalReservation));
     for other in input.facts.pools.iter().filter(|row| row.key != pool.name) {
         if !other.value.disabled
             && other

@@ -83,7 +83,8 @@ mod requests {
         instruction: "Replace these pods, one at a time, with pods that do not request the pool. \
                       Their annotation is not in a pod template that you can edit. It comes from \
                       an earlier revision, a Job, a webhook, another controller or the pod's own \
-                      manifest",
+                      manifest. Deleting a pod bypasses disruption budgets (see \
+                      docs/runbooks.md#restarting-pods)",
     };
 
     pub(super) const INVALID_ANNOTATION: RemedyText = RemedyText {
@@ -132,8 +133,10 @@ mod pods {
 
     pub(super) const DELETE_PODS: RemedyText = RemedyText {
         name: "delete-pods",
-        instruction: "Delete the pods of these controllers one at a time, and wait for each \
-                      replacement pod. Use `-o wide` to list the pods",
+        instruction: "Replace these pods one at a time, in the way that their controller requires. \
+                      Deleting a pod bypasses disruption budgets, and the pod may not be \
+                      recreated (see docs/runbooks.md#restarting-pods). Use `-o wide` to list the \
+                      pods",
     };
 
     pub(super) const JOB: RemedyText = RemedyText {

@@ -40,7 +40,7 @@ pub enum Remedy {
     TemplateAnnotation,
     /// A rolling restart moves the pods.
     Restart,
-    /// The controller replaces deleted pods, but has no rolling restart.
+    /// The controller has no known rolling restart, so the pods must be replaced as it requires.
     DeletePods,
     /// The pods stop when their Job finishes.
     Job,

@@ -8,6 +8,7 @@ use ipam::pools::{Enabled, Family, Use};
 use ipnet::IpNet;
 
 use super::Remedies;
+use crate::fatal_reservation::{FatalReservation, see_unless_fatal};
 use crate::step::MAX_COMMANDS;
 use crate::trial::{Change, Trial};
 use crate::{Command, Step, runbooks};
@@ -29,16 +30,21 @@ impl Remedies<'_> {
         let Some(mut trial) = self.trial.clone() else {
             return Trial::ask_doctor();
         };
+        let may_disable = FatalReservation::find(&self.facts).is_none();
         let mut steps = Vec::new();
         for pool in pools.iter().take(MAX_COMMANDS) {
             let mut own = Vec::new();
-            if self.is_dispensable(&trial, pool) {
+            if may_disable && self.is_dispensable(&trial, pool) {
                 own = trial.take_with_room(disabling(pool)).unwrap_or_default();
             }
             if own.is_empty() {
                 steps.extend(self.reserve_blocks_of_others(&mut trial, pools));
                 let text = format!("replace pool {pool}");
-                steps.push(Step::see(text, runbooks::OVERLAPPING_POOLS));
+                steps.push(see_unless_fatal(
+                    &self.facts,
+                    &text,
+                    runbooks::OVERLAPPING_POOLS,
+                ));
                 return steps;
             }
             if let Some(first) = own.first_mut() {
@@ -112,6 +118,10 @@ impl Remedies<'_> {
             let settings = enabled.iter().find(|enabled| enabled.name == pool);
             if let Some(change) = settings.and_then(|pool| self.reservation_of_other_blocks(pool)) {
                 steps.extend(trial.advise(change, &effect));
+                continue;
+            }
+            if let Some(reservation) = FatalReservation::find(&self.facts) {
+                steps.push(reservation.instead_of(&format!("disable or replace pool {pool}")));
                 continue;
             }
             // The block size of a pool cannot change.

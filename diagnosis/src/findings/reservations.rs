@@ -11,9 +11,10 @@ use ipnet::IpNet;
 
 use super::Remedies;
 use super::cause::address;
+use crate::fatal_reservation::see_unless_fatal;
 use crate::placement::FAMILIES;
 use crate::trial::{Change, MAX_RESERVED, Trial, check_reservation};
-use crate::{Affected, Area, Problem, ProblemKind, Severity, Step, runbooks};
+use crate::{Affected, Area, Facts, Problem, ProblemKind, Severity, Step, runbooks};
 
 impl Remedies<'_> {
     /// Returns the steps for the addresses of pods that bypass IPAM.
@@ -152,7 +153,11 @@ impl Remedies<'_> {
             }
             None if closes_a_pool(&blocks) => {
                 return [
-                    vec![Step::see("replace the pool", runbooks::OTHER_NETWORK)],
+                    vec![see_unless_fatal(
+                        &self.facts,
+                        "replace the pool",
+                        runbooks::OTHER_NETWORK,
+                    )],
                     self.vacate(findings),
                 ]
                 .concat();
@@ -192,7 +197,7 @@ impl Remedies<'_> {
                 Change::reserve("services", exposed),
                 "protects the addresses of the existing Services",
             ),
-            _ => vec![separate_from_services()],
+            _ => vec![separate_from_services(&self.facts)],
         };
         steps.extend(ask_for_restarts(findings));
         steps
@@ -215,7 +220,7 @@ impl Remedies<'_> {
         (!shared.is_empty()).then(|| Problem {
             needs_person: false,
             affected: Affected::of(shared),
-            steps: vec![separate_from_services()],
+            steps: vec![separate_from_services(&self.facts)],
             ..Problem::new(
                 ProblemKind::PoolInServiceCidr,
                 Area::Pools,
@@ -233,8 +238,9 @@ impl Remedies<'_> {
     }
 }
 
-fn separate_from_services() -> Step {
-    Step::see(
+fn separate_from_services(facts: &Facts<'_>) -> Step {
+    see_unless_fatal(
+        facts,
         "replace the pool with one outside the Service and load balancer ranges",
         runbooks::OTHER_NETWORK,
     )

@@ -42,7 +42,7 @@ impl Remedies<'_> {
         let nodes = tunnels
             .iter()
             .map(|(node, _)| self.facts.cache.node_text(*node));
-        restart_calico(nodes, "gives the node its own tunnel address")
+        restart_calico(&self.facts, nodes, "gives the node its own tunnel address")
     }
 
     /// Returns the steps for addresses that are in use without an allocation.
@@ -144,6 +144,7 @@ impl Remedies<'_> {
         for (node, steps) in removals.into_iter().take(MAX_COMMANDS) {
             tunnel_steps.extend(steps);
             tunnel_steps.extend(restart_calico(
+                &self.facts,
                 [node],
                 "gives the node its own tunnel address",
             ));

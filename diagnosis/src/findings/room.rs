@@ -10,6 +10,7 @@ use ipam::selector::Labels;
 
 use super::Remedies;
 use crate::calico_node::restart_calico;
+use crate::fatal_reservation::FatalReservation;
 use crate::naming::{NamedBy, Naming, namespaces_of};
 use crate::need::{Need, Tight};
 use crate::placement::Host;
@@ -223,8 +224,10 @@ impl<'a> Remedies<'a> {
             return Trial::ask_doctor();
         }
         let nodes = findings.iter().map(|finding| finding.object.name.as_str());
-        let mut restarts = restart_calico(nodes, "assigns the node's tunnel address");
-        if let Some(first) = restarts.first_mut() {
+        let mut restarts = restart_calico(&self.facts, nodes, "assigns the node's tunnel address");
+        if let Some(first) = restarts.first_mut()
+            && FatalReservation::find(&self.facts).is_none()
+        {
             first
                 .conditions
                 .push("the steps above have made an address available".into());

@@ -8,11 +8,12 @@ use ipam_objects::wire::stored_kinds;
 use super::Remedies;
 use super::cause::Cause;
 use crate::calico_node::restart_calico;
+use crate::fatal_reservation::{CORRECTION, see_unless_fatal};
 use crate::restarts::Restart;
 use crate::room::require_strict_affinity;
 use crate::step::first_steps;
 use crate::trial::{Trial, edit_pool};
-use crate::{Affected, Command, Lock, Step, changes, cut_off, runbooks};
+use crate::{Affected, Command, Facts, Lock, Step, changes, cut_off, runbooks};
 
 /// Maximum number of addresses or nodes in one command.
 pub(super) const MAX_NAMES: usize = 10;
@@ -52,8 +53,9 @@ impl Remedies<'_> {
                 let all = [findings, &all].concat();
                 self.disable_overlapping(&names(&of_kind(&all, AnyFindingKind::PoolsOverlap)))
             }
-            Cause::PoolsShareBlocks => vec![Step::see(
-                format!(
+            Cause::PoolsShareBlocks => vec![see_unless_fatal(
+                &self.facts,
+                &format!(
                     "replace {} to remove the overlap. This is not urgent",
                     Affected::of(names(findings)).phrase(3)
                 ),
@@ -63,12 +65,14 @@ impl Remedies<'_> {
             Cause::Unreserved => self.reserve_addresses(findings),
             Cause::NodeNetwork { .. } => self.reserve_network_of_nodes(findings),
             Cause::ServiceNetwork { .. } => self.reserve_network_of_services(findings),
-            Cause::BlocksOverlap => vec![Step::see(
+            Cause::BlocksOverlap => vec![see_unless_fatal(
+                &self.facts,
                 "move all pods out of the smaller block, and do not delete the block until it is \
                  empty",
                 runbooks::OVERLAP,
             )],
-            Cause::NodeBlock => vec![Step::see(
+            Cause::NodeBlock => vec![see_unless_fatal(
+                &self.facts,
                 "drain the pool or remove the block",
                 runbooks::OTHER_NETWORK,
             )],
@@ -90,8 +94,9 @@ impl Remedies<'_> {
                 .trial
                 .clone()
                 .map_or_else(Trial::ask_doctor, require_strict_affinity),
-            Cause::NodeAddressTaken => free_node_addresses(findings),
+            Cause::NodeAddressTaken => free_node_addresses(&self.facts, findings),
             Cause::TunnelMissing => restart_calico(
+                &self.facts,
                 names(findings),
                 "assigns the node's tunnel address. If calico-node does not start, check its log",
             ),
@@ -118,10 +123,7 @@ impl Remedies<'_> {
                      cannot be changed";
                 edit_pool(&self.facts, pool, text)
             })),
-            Cause::InvalidReservation => self.edit_each(
-                findings,
-                "write each entry as one address or CIDR, without leading zeros",
-            ),
+            Cause::InvalidReservation => self.edit_each(findings, CORRECTION),
             Cause::BadObject => self.edit_each(
                 findings,
                 "correct the object. Until you do, no address related to the object is released",
@@ -188,10 +190,10 @@ impl Remedies<'_> {
     fn release_tunnel_addresses(&self, findings: &[&AnyFinding]) -> Vec<Step> {
         let unused = of_kind(findings, AnyFindingKind::Basic(FindingKind::TunnelUnused));
         let effect = "releases the tunnel addresses that the node no longer uses";
-        let mut steps = restart_calico(self.holders(&unused), effect);
+        let mut steps = restart_calico(&self.facts, self.holders(&unused), effect);
         if unused.len() < findings.len() {
             let text = "free the spare tunnel addresses, which a restart alone does not do";
-            steps.push(Step::see(text, runbooks::SPARE_TUNNEL));
+            steps.push(see_unless_fatal(&self.facts, text, runbooks::SPARE_TUNNEL));
         }
         steps
     }
@@ -294,12 +296,13 @@ fn delete_nodes(nodes: BTreeSet<&str>) -> Vec<Step> {
     }))
 }
 
-fn free_node_addresses(findings: &[&AnyFinding]) -> Vec<Step> {
+fn free_node_addresses(facts: &Facts<'_>, findings: &[&AnyFinding]) -> Vec<Step> {
     let stuck = of_kind(findings, AnyFindingKind::TunnelMissing);
     let mut dead = names(&of_kind(findings, AnyFindingKind::NodeNotReady));
     dead.extend(stuck.iter().flat_map(|f| &f.nodes).map(String::as_str));
     let mut steps = delete_nodes(dead);
     steps.extend(restart_calico(
+        facts,
         names(&stuck),
         "lets calico-node start now that the conflict is gone",
     ));

@@ -1,6 +1,7 @@
 //! What each cause is called, and how much it matters.
 
 use ipam_accounting::plural::quantity;
+use ipam_objects::capabilities::skips_invalid_reservations;
 
 use super::Remedies;
 use super::cause::Cause;
@@ -320,10 +321,12 @@ impl Remedies<'_> {
             (Cause::NodeAddressTaken, _) => {
                 problem.with_detail("other Nodes, which are not ready, have the same IP addresses")
             }
-            (Cause::InvalidReservation, _) if self.facts.has_fatal_reservation() => Problem {
-                severity: Severity::Outage,
-                ..problem
-            },
+            (Cause::InvalidReservation, _) if !skips_invalid_reservations(self.facts.calico) => {
+                Problem {
+                    severity: Severity::Outage,
+                    ..problem
+                }
+            }
             (Cause::StaleAffinity, _) => problem.with_detail(
                 "a node still has the affinity for a block that now belongs to another node",
             ),

@@ -8,13 +8,13 @@ use ipam::audit::OtherIpam;
 use ipam::capacity::Survey;
 use ipam::pools::{Family, Use, enabled, pool_for};
 use ipam_accounting::facts::{NodeId, OwnerClass, PodId};
-use ipam_accounting::launchers::LAUNCHER;
 use ipam_inspect::named_pools::cidrs_of_pools;
 use ipam_objects::capabilities::checks_use_of_fixed_addresses;
 use ipam_objects::requests::{PodGroup, PodRequest};
 use ipam_objects::workloads::Workload;
 
 use crate::cut_off::nodes_without_tunnel;
+use crate::machines::VmPod;
 use crate::message::{is_ipam_error, other_network};
 use crate::naming::Naming;
 use crate::need::{Need, Tight, TunnelNeeds, index_of, relevant_labels, usual_families};
@@ -42,8 +42,6 @@ pub(crate) enum Obstacle {
     OwnsExternalAddress,
     /// The successor may get an address in a VXLAN pool, and its node has no pool for the tunnel.
     NoTunnelPool,
-    /// The plugin may crash on an entry of a reservation.
-    InvalidReservation,
     /// The successor would get no address.
     NoRoom,
     /// Another pod of its workload waits, or IPAM fails for a cause that no object shows.
@@ -67,8 +65,10 @@ impl Obstacle {
     fn step(self, pods: &str) -> Step {
         let why = match self {
             Self::VirtualMachine => {
-                let text =
-                    format!("do not delete {pods}, because that would stop a virtual machine");
+                let text = format!(
+                    "do not delete {pods}, because that would stop a virtual machine or \
+                     disconnect its disks"
+                );
                 return Step::see(text, runbooks::VMS);
             }
             Self::NoTunnelPool => {
@@ -89,7 +89,6 @@ impl Obstacle {
                 "kubectl can delete only the mirror pod of a static pod, which keeps running"
             }
             Self::NodeNotReady => "a node that is not ready would block the replacement pod",
-            Self::InvalidReservation => "an invalid reservation can stop the replacement pod",
             Self::NoRoom => "a replacement pod would not get an address",
             Self::OwnsExternalAddress => {
                 "the deletion would free the address of a node or Service, which must be reserved \
@@ -126,7 +125,6 @@ pub(crate) struct Successors<'a> {
     without_tunnel: BTreeSet<(NodeId, Family)>,
     /// Whether IPAM refuses a pod for which the copy has room, as when a file on its node names a deleted pool.
     is_copy_wrong: bool,
-    has_fatal_reservation: bool,
 }
 
 fn owner_of(group: &PodGroup) -> Option<Owner<'_>> {
@@ -161,7 +159,6 @@ impl<'a> Successors<'a> {
             trial,
             tunnels,
             is_copy_wrong: false,
-            has_fatal_reservation: facts.has_fatal_reservation(),
         };
         for pod in waiting_pods(facts, requests) {
             if let Some(owner) = all.workload(pod.id) {
@@ -322,9 +319,9 @@ impl<'a> Successors<'a> {
         };
         let (_, name) = cache.pod_name(pod);
         let owner = self.workload(pod);
-        let is_of = |kind| owner.filter(|(_, workload)| workload.kind == kind);
-        let awaited =
-            is_of("StatefulSet").map_or(std::slice::from_ref(&pod), |set| &self.replicas[&set]);
+        let awaited = owner
+            .filter(|(_, workload)| workload.kind == "StatefulSet")
+            .map_or(std::slice::from_ref(&pod), |set| &self.replicas[&set]);
         let mut waiting = owner
             .and_then(|owner| self.waiting.get(&owner))
             .into_iter()
@@ -332,7 +329,7 @@ impl<'a> Successors<'a> {
         Some(match request {
             PodRequest::Unallocated(_) => Obstacle::FixedAddress,
             _ if facts.mirror => Obstacle::Static,
-            _ if name.starts_with(LAUNCHER) || is_of("VirtualMachineInstance").is_some() => {
+            _ if VmPod::classify(name, owner.map(|(_, workload)| workload)).is_some() => {
                 Obstacle::VirtualMachine
             }
             PodRequest::Fixed(ips) if !ips.iter().all(|ip| self.can_be_requested(*ip)) => {
@@ -340,7 +337,6 @@ impl<'a> Successors<'a> {
             }
             _ if awaited.iter().any(|pod| self.is_on_unready_node(*pod)) => Obstacle::NodeNotReady,
             _ if let Some(harm) = self.harm(pod) => harm,
-            PodRequest::Any { .. } if self.has_fatal_reservation => Obstacle::InvalidReservation,
             _ if self.is_copy_wrong || waiting.any(|other| *other != pod) => Obstacle::NewPodsWait,
             _ => return None,
         })

@@ -17,6 +17,7 @@ use ipnet::IpNet;
 use super::outcome::Queue;
 use super::pool_name;
 use super::remedy::Plan;
+use crate::fatal_reservation::FatalReservation;
 use crate::naming::{Defect, Namings, Unusable};
 use crate::need::{Need, PodNeeds, index_of, is_configured};
 use crate::{Affected, Area, Facts, Problem, ProblemKind, Severity, runbooks};
@@ -204,7 +205,7 @@ fn required_by_tigera(facts: &Facts<'_>, family: Family) -> Option<String> {
         .cache
         .live_pods()
         .any(|(_, pod)| pod.vouches() && pod.ips.iter().any(|ip| Family::of_ip(*ip) == family));
-    if is_used_by_pods {
+    if is_used_by_pods || FatalReservation::find(facts).is_some() {
         return Some(rule);
     }
     Some(format!(
@@ -429,11 +430,18 @@ impl Shortage {
     fn circumstances(&self, facts: &Facts<'_>, key: &Key) -> Option<String> {
         match (&key.lack, self.namings.subject(), self.room.limit) {
             (Lack::Unusable(_), ..) => None,
-            (Lack::NoPool, ..) if is_configured(facts, key.family) => Some(format!(
-                "{CALICO_CONFIG} requests an address of this family for every pod. If pods do \
-                 not need one, set {} to \"false\" in {CALICO_CONFIG} and restart calico-node",
-                ASSIGN[index_of(key.family)]
-            )),
+            (Lack::NoPool, ..) if is_configured(facts, key.family) => {
+                let rule =
+                    format!("{CALICO_CONFIG} requests an address of this family for every pod");
+                if FatalReservation::find(facts).is_some() {
+                    return Some(rule);
+                }
+                Some(format!(
+                    "{rule}. If pods do not need one, set {} to \"false\" in {CALICO_CONFIG} and \
+                     restart calico-node",
+                    ASSIGN[index_of(key.family)]
+                ))
+            }
             (_, Some(subject), _) => Some(format!(
                 "{subject} {}, so no other pool is used",
                 key.pools_phrase()

@@ -15,7 +15,8 @@
 //! | delete a pool | `drain` reports that the deletion is safe. |
 //! | change a pool annotation, start a probe pod | The pods can get addresses from the other pools. |
 //! | delete a running pod, roll out a workload | The replacement pods can get addresses, and `Successors::harm` finds nothing. |
-//! | delete a pod that is not running | The pod is not static and does not run a virtual machine. |
+//! | delete a pod that is not running | The pod is not static and does not belong to a virtual machine. |
+//! | disable a pool, replace a running pod, restart calico-node | In addition, there is no `FatalReservation`. |
 
 use ipam_objects::text::escape_json;
 use ipam_objects::workloads::Workload;

@@ -133,15 +133,8 @@ impl<'a> Attempts<'a> {
         let attempts = self.facts.cache.start_attempts(pod.id);
         if attempts > 1 {
             let refusal = self.refusal_now(pod);
-            // The copy knows only the primary network.
-            let has_other_networks = pod
-                .facts
-                .sandbox
-                .as_ref()
-                .is_some_and(|s| s.networks_unreported);
-            let may_lack_address = refusal.is_some() || has_other_networks;
             return Tried::Other(Cause::SandboxesLeft {
-                is_deadlocked: may_lack_address && self.holds_full_pool(pod),
+                is_deadlocked: self.is_deadlocked(pod, refusal.as_ref()),
                 attempts: PerPod(attempts),
                 refusal: PerPod(refusal),
             });
@@ -179,17 +172,29 @@ impl<'a> Attempts<'a> {
         self.assign(pod, self.needs(pod))
     }
 
-    /// Returns whether the sandboxes of a pod hold addresses of a full pool, and none is a leak. That
-    /// lasts, because only the address of a later sandbox would show that they were abandoned.
-    fn holds_full_pool(&self, pod: &Pod<'_>) -> bool {
-        let cache = self.facts.cache;
-        let allocations = cache.pod_allocations(pod.id);
+    /// Returns whether a pod lacks a free address, and none of its sandboxes' addresses is a leak.
+    /// That lasts, because only the address of a later sandbox would show that they were abandoned.
+    fn is_deadlocked(&self, pod: &Pod<'_>, refusal: Option<&NoAddress>) -> bool {
+        let allocations = self.facts.cache.pod_allocations(pod.id);
         if allocations
             .iter()
             .any(|at| self.forecast.leak(*at).is_some())
         {
             return false;
         }
+        // The copy knows only the primary network.
+        let has_other_networks = pod
+            .facts
+            .sandbox
+            .as_ref()
+            .is_some_and(|s| s.networks_unreported);
+        refusal.is_some_and(NoAddress::is_lack_of_addresses)
+            || has_other_networks && self.holds_full_pool(pod)
+    }
+
+    /// Returns whether the sandboxes of a pod hold addresses of a full pool.
+    fn holds_full_pool(&self, pod: &Pod<'_>) -> bool {
+        let cache = self.facts.cache;
         let full_pools = self.full_pools.get_or_init(|| {
             cache
                 .tracker
@@ -198,7 +203,8 @@ impl<'a> Attempts<'a> {
                 .filter_map(|(_, _, cidr)| cidr)
                 .collect()
         });
-        allocations
+        cache
+            .pod_allocations(pod.id)
             .iter()
             .filter_map(|at| cache.block(at.block))
             .any(|block| full_pools.iter().any(|pool| pool.contains(&block.cidr)))

@@ -6,6 +6,7 @@ use std::cmp::Ordering;
 use std::net::IpAddr;
 
 use ipam::BlockCidr;
+use ipam::Error;
 use ipam::audit::OtherIpam;
 use ipam::capacity::Shortage;
 use ipam::pools::{Family, enabled, pool_for};
@@ -70,7 +71,7 @@ pub(super) enum Cause {
     OldSandbox(IpAddr),
     /// So many failed sandboxes still hold their addresses. `refusal` is what the next would meet.
     SandboxesLeft {
-        /// Whether they have filled a pool, and none of their addresses is a leak.
+        /// Whether the next sandbox may find no free address, and none of theirs is a leak.
         is_deadlocked: bool,
         attempts: PerPod<usize>,
         refusal: PerPod<Option<NoAddress>>,
@@ -137,6 +138,20 @@ pub(super) struct Source {
 pub(super) enum NoAddress {
     UnusablePool(Unusable),
     Shortage(Shortage),
+}
+
+impl NoAddress {
+    /// Returns whether a released address could help. It cannot if the pod has no usable pool.
+    pub(super) fn is_lack_of_addresses(&self) -> bool {
+        matches!(
+            self,
+            Self::Shortage(
+                Shortage::Exhausted
+                    | Shortage::StrictAffinity
+                    | Shortage::Refused(Error::BlockLimit(_) | Error::AutoAllocateDisabled)
+            )
+        )
+    }
 }
 
 /// What keeps a pod from the address that it requests.

@@ -4,13 +4,13 @@ use std::net::IpAddr;
 
 use chrono::TimeDelta;
 use ipam_accounting::Time;
-use ipam_accounting::launchers::LAUNCHER;
 use ipam_objects::requests::ADDRESSES;
 use ipam_objects::text::to_rfc3339;
 
 use super::Pod;
 use super::cause::{Cause, FixedObstacle, PerPod};
 use crate::calico_node::DaemonSet;
+use crate::machines::VmPod;
 use crate::trial::{Change, Trial};
 use crate::{Command, Facts, Fate, Forecast, Step, changes, runbooks};
 
@@ -217,14 +217,18 @@ fn edit_pod(pod: &Pod<'_>, text: &str) -> Step {
 /// Returns the step that ends a pod which does not run.
 fn end_pod(pod: &Pod<'_>, text: &str) -> Step {
     if pod.facts.mirror {
-        Step::see("restart the static pod", runbooks::RESTART)
-    } else if pod.name.starts_with(LAUNCHER) {
-        Step::see(
+        return Step::see("restart the static pod", runbooks::RESTART);
+    }
+    match VmPod::classify(pod.name, pod.controller) {
+        Some(VmPod::Launcher) => Step::see(
             "stop the virtual machine that runs in the pod",
             runbooks::VMS,
-        )
-    } else {
-        Step::run(text, changes::delete_pod(pod.namespace, pod.name))
+        ),
+        Some(VmPod::OfLauncher(_)) => Step::see(
+            "stop the virtual machine to which the pod belongs",
+            runbooks::VMS,
+        ),
+        None => Step::run(text, changes::delete_pod(pod.namespace, pod.name)),
     }
 }
 
@@ -292,7 +296,7 @@ fn release_all_sandboxes(facts: &Facts<'_>, pod: &Pod<'_>) -> [Step; 2] {
         .filter_map(|at| facts.cache.slot(*at))
         .filter_map(|(_, slot)| slot.recorded())
         .max();
-    let delete = "delete the pod, because its sandboxes keep addresses of a full pool. \
+    let delete = "delete the pod, because its sandboxes keep the addresses that it needs. \
         A bare pod is not recreated automatically";
     [
         end_pod(pod, delete).after_checking(recreation_condition(facts, last_allocated)),

@@ -1,7 +1,7 @@
 //! The result of `drain` for people.
 
 use ipam_accounting::plural::quantity;
-use ipam_diagnosis::{Command, Target};
+use ipam_diagnosis::{Affected, Command, Target};
 
 use super::{DrainSummary, DrainVerdict, Remedy, Resident, RoomElsewhere, Step};
 use crate::output::{Screen, TextTable, WIDE, number, text as column};
@@ -9,6 +9,22 @@ use crate::steps::sentence;
 
 /// Number of shortfalls that are described, unless the format is `wide`.
 const DESCRIBED: usize = 5;
+
+/// Number of pods that the column `OBJECT` names.
+const NAMED_PODS: usize = 2;
+
+/// Returns the object to which the remedy applies.
+fn object(resident: &Resident) -> String {
+    if resident.name.is_empty() {
+        quantity(resident.members.len(), "node", "nodes")
+    } else if resident.kind == "Pod" {
+        // If a pod controls other pods, its name would read as an order to delete it.
+        let pods = resident.members.iter().map(|name| format!("pod/{name}"));
+        Affected::of(pods).phrase(NAMED_PODS)
+    } else {
+        format!("{}/{}", resident.kind.to_lowercase(), resident.name)
+    }
+}
 
 fn table(residents: &[Resident], screen: &Screen) -> String {
     let mut table = TextTable::new([
@@ -25,10 +41,7 @@ fn table(residents: &[Resident], screen: &Screen) -> String {
                 ("-".into(), addresses.collect())
             }
             _ => (
-                match resident.name.as_str() {
-                    "" => quantity(resident.members.len(), "node", "nodes"),
-                    name => format!("{}/{name}", resident.kind.to_lowercase()),
-                },
+                object(resident),
                 Vec::from_iter(resident.members.iter().cloned()),
             ),
         };

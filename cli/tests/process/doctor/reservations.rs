@@ -4,12 +4,16 @@ use ipam_tests::lab::cluster::Cluster;
 use serde_json::json;
 
 use super::doctor;
+use crate::drain::outages::{DISABLE, PoolUsers as _};
+use crate::drain::{DRAIN, Workloads as _, drained, enabled, owned};
 use crate::support::cluster::{items, printed};
-use crate::support::fixtures::{SandboxEvents as _, roomy};
+use crate::support::fixtures::{SandboxEvents as _, full, roomy};
+use crate::support::printed::Printed;
 use crate::support::wording::wording;
 
 const RANGE: &str = "10.0.0.32-10.0.0.40";
 const PADDED: &str = "010.0.0.48/30";
+const EDIT: &str = "kubectl edit ipreservations.crd.projectcalico.org appliances";
 
 fn reserving(entries: &[&str]) -> Cluster {
     roomy().calico(
@@ -22,7 +26,6 @@ fn reserving(entries: &[&str]) -> Cluster {
 #[test]
 fn an_invalid_entry_is_named_until_it_is_corrected() {
     let wording = wording!();
-    let edit = "kubectl edit ipreservations.crd.projectcalico.org appliances";
     let mistyped = reserving(&[RANGE, PADDED, "10.0.0.60"]);
     let found = doctor(&mistyped);
     found
@@ -31,10 +34,10 @@ fn an_invalid_entry_is_named_until_it_is_corrected() {
         .mentions(&[RANGE, PADDED, "v3.33"])
         .worded(&wording);
     assert_eq!(found.commands().len(), 1);
-    found.suggests(&[edit]);
+    found.suggests(&[EDIT]);
     printed(&mistyped, "check")
         .mentions(&[RANGE])
-        .suggests(&[edit]);
+        .suggests(&[EDIT]);
     printed(&mistyped, "check --node a").mentions(&[RANGE]);
 
     let corrected = reserving(&["10.0.0.33/29", " 10.0.0.40 ", "10.0.0.48/30", "", " "]);
@@ -65,16 +68,109 @@ fn the_entry_comes_before_the_pods_that_it_stops() {
 }
 
 #[test]
-fn no_pod_is_replaced_while_the_entry_crashes_the_plugin() {
-    let delete = "delete pod -n ns twin";
-    let with_twin = |version: &str| {
-        reserving(&[RANGE])
+fn a_padded_prefix_length_is_valid_and_counts() {
+    let cluster = reserving(&["10.0.0.32/028"]);
+    assert_eq!(items(&cluster, &["show"])[0]["reserved"], 16);
+    doctor(&cluster).reports(&[]);
+}
+
+/// Asserts that a command suggests a `change` beside a corrected reservation and with Calico v3.33,
+/// but not while the reservation crashes Calico. Returns the output in that state.
+#[track_caller]
+fn withholds(cluster: &Cluster, command: &str, change: &str) -> Printed {
+    let advice = |version: &str, entry: &str| {
+        let cluster = cluster
+            .clone()
             .change(
                 "ClusterInformation",
                 json!({"spec": {"calicoVersion": version}}),
             )
-            .pod("twin", "a", "10.0.0.0")
+            .calico(
+                "IPReservation",
+                "appliances",
+                json!({"reservedCIDRs": [entry]}),
+            );
+        printed(&cluster, command)
     };
-    printed(&with_twin("v3.32.1"), "doctor").never_suggests(&[delete]);
-    printed(&with_twin("v3.33.0"), "doctor").suggests(&[delete]);
+    advice("v3.32.1", "10.0.0.32/29").suggests(&[change]);
+    advice("v3.33.0", RANGE).suggests(&[change]);
+    let withheld = advice("v3.32.1", RANGE);
+    withheld.never_suggests(&[change]).mentions(&["appliances"]);
+    withheld
+}
+
+#[test]
+fn no_pod_is_replaced_while_the_entry_crashes_the_plugin() {
+    let cluster = roomy().pod("twin", "a", "10.0.0.0");
+    for command in ["doctor", "check", "explain 10.0.0.0"] {
+        withholds(&cluster, command, "delete pod -n ns twin").suggests(&[EDIT]);
+    }
+}
+
+#[test]
+fn calico_node_is_not_restarted_while_the_entry_crashes_it() {
+    let cluster = roomy()
+        .change(
+            "IPPool",
+            json!({"spec": {"vxlanMode": "Always", "ipipMode": "Never"}}),
+        )
+        .change(
+            "Node",
+            json!({"metadata": {"annotations": {"projectcalico.org/IPv4Address": "192.0.2.1/24"}}}),
+        );
+    let in_conflict = cluster.clone().change(
+        "Node",
+        json!({"metadata": {"annotations": {"projectcalico.org/IPv4VXLANTunnelAddr": "10.0.0.0"}}}),
+    );
+    for cluster in [cluster, in_conflict] {
+        withholds(&cluster, "doctor", "calico-node").suggests(&[EDIT]);
+    }
+}
+
+#[test]
+fn drain_has_no_steps_while_the_entry_crashes_calico() {
+    let wording = wording!();
+    let cluster = enabled(drained())
+        .resident()
+        .with(owned("apps/v1", "StatefulSet", "db"));
+    withholds(&cluster, DRAIN, "rollout restart");
+    let withheld = withholds(&cluster, DRAIN, DISABLE);
+    assert_eq!(withheld.worded(&wording).commands(), ["ipamctl doctor"]);
+}
+
+#[test]
+fn no_overlapping_pool_is_disabled_while_the_entry_crashes_calico() {
+    let wording = wording!();
+    let small_blocks = json!({"blockSize": 30});
+    let over_pool = roomy()
+        .pool("team", "10.0.0.48/28")
+        .spec(small_blocks.clone());
+    let over_blocks = roomy()
+        .change("IPPool", json!({"spec": small_blocks}))
+        .pool("new", "10.1.0.0/24");
+    for cluster in [over_pool, over_blocks] {
+        withholds(&cluster, "doctor", DISABLE)
+            .suggests(&[EDIT])
+            .worded(&wording);
+    }
+}
+
+#[test]
+fn no_runbook_that_disables_a_pool_is_linked_while_the_entry_crashes_calico() {
+    let advice = |entry| printed(&reserving(&[entry]).pool("team", "10.0.0.48/28"), "doctor");
+    advice("10.0.0.32/29").mentions(&["#overlapping-pools"]);
+    advice(RANGE)
+        .omits(&["#overlapping-pools"])
+        .suggests(&[EDIT]);
+}
+
+#[test]
+fn no_cni_configuration_is_rolled_out_while_the_entry_crashes_calico() {
+    let mistyped = roomy().calico_config(r#"["defualt"]"#);
+    let exhausted = full(0)
+        .calico_config(r#"["p"]"#)
+        .pool("spare", "10.1.0.0/24");
+    for cluster in [mistyped, exhausted] {
+        withholds(&cluster.waiting("w", "a"), "doctor", "rollout restart").suggests(&[EDIT]);
+    }
 }

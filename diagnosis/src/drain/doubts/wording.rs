@@ -50,6 +50,11 @@ impl fmt::Display for Doubt {
                 "the datastore is locked ({origin}), so pods cannot move to another pool. Run \
                  `ipamctl doctor` for details"
             ),
+            Self::FatalReservation(reservation) => write!(
+                f,
+                "{reservation}, so pods and tunnels cannot move to another pool. Run `ipamctl \
+                 doctor` to see how to correct the entry"
+            ),
             Self::OverlappingPool(pool) => write!(
                 f,
                 "pool {pool} overlaps this pool and is not disabled. Calico can assign the same \

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use ipam_accounting::facts::{NodeId, OwnerClass, PodFacts, PodId};
+use ipam_accounting::facts::{NamespacedName, NodeId, OwnerClass, PodFacts, PodId};
 use ipam_accounting::inventory::{BlockOwner, CachedBlock, Slot};
 use ipam_accounting::set::overlap;
 use ipam_accounting::{Evidence as _, judge};
@@ -15,6 +15,7 @@ use super::{Moves, Remedy, Resident, Residents, Templates, WorkloadName, rolls};
 use crate::Forecast;
 use crate::drain::DrainInput;
 use crate::drain::pool::{Drained, Edits};
+use crate::machines::{INSTANCE, VmPod};
 
 /// What tells residents with the same remedy apart. They are listed in the order of the fields.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -65,6 +66,8 @@ struct Search<'a> {
     /// Whether the objects name the controllers of pods. Every cluster has some, so a dump without
     /// any has left them out.
     has_controllers: bool,
+    /// The name of the virtual machine of each launcher pod, as far as its controller shows it.
+    machines: BTreeMap<NamespacedName<'a>, &'a str>,
     found: BTreeMap<(Remedy, Object), Resident>,
     /// Every address that is allocated or reported, and those of each pod.
     used: BTreeSet<IpAddr>,
@@ -72,6 +75,19 @@ struct Search<'a> {
     moves: Moves<'a>,
     forecast: &'a Forecast<'a>,
     stalled: BTreeMap<WorkloadName<'a>, BTreeSet<&'a str>>,
+}
+
+fn machines_by_launcher<'a>(input: &DrainInput<'a>) -> BTreeMap<NamespacedName<'a>, &'a str> {
+    let mut machines = BTreeMap::new();
+    for (group, pods) in input.dump.requests.groups() {
+        if let Some(owner) = &group.workload
+            && owner.kind == INSTANCE
+            && !owner.name.is_empty()
+        {
+            machines.extend(pods.map(|pod| ((group.namespace.as_str(), pod), owner.name.as_str())));
+        }
+    }
+    machines
 }
 
 impl<'a> Residents<'a> {
@@ -86,6 +102,7 @@ impl<'a> Residents<'a> {
             input,
             pool,
             templates: input.templates,
+            machines: machines_by_launcher(input),
             found: BTreeMap::new(),
             used: BTreeSet::new(),
             addresses_by_pod: BTreeMap::new(),
@@ -174,6 +191,30 @@ impl<'a> Search<'a> {
             Object::workload(namespace, workload),
             Some(workload),
         )
+    }
+
+    /// Returns the entry for the virtual machine or the workload of a pod, or else for the pod.
+    fn pod_entry(
+        &mut self,
+        remedy: Remedy,
+        group: &'a PodGroup,
+        name: &'a str,
+        pod: &PodFacts,
+    ) -> &mut Resident {
+        let namespace = group.namespace.as_str();
+        let launcher = match VmPod::classify(name, group.workload.as_ref()) {
+            Some(VmPod::OfLauncher(launcher)) => launcher,
+            Some(VmPod::Launcher) | None => name,
+        };
+        match (self.machines.get(&(namespace, launcher)), &group.workload) {
+            (Some(&vm), _) => {
+                self.entry(remedy, Object::namespaced("VirtualMachine", namespace, vm))
+            }
+            (None, Some(workload)) if !workload.name.is_empty() && !pod.mirror => {
+                self.workload_entry(remedy, namespace, workload)
+            }
+            (None, _) => self.entry(remedy, Object::namespaced("Pod", namespace, name)),
+        }
     }
 
     fn add_node_address(&mut self, remedy: Remedy, node: NodeId, ip: IpAddr) {
@@ -371,10 +412,20 @@ impl<'a> Search<'a> {
     }
 
     /// Returns what moves a pod whose annotations do not request the pool.
-    fn remedy_of_pod(&self, group: &PodGroup, pod: &PodFacts) -> Remedy {
+    fn remedy_of_pod(
+        &self,
+        group: &PodGroup,
+        pod: &PodFacts,
+        addresses: &BTreeSet<IpAddr>,
+    ) -> Remedy {
         let mut secondary = pod.ips.iter().skip(pod.primary.into());
+        let has_unlisted_address = pod.reported
+            && pod.sandbox.as_ref().is_some_and(|s| s.networks_unreported)
+            && addresses.iter().any(|ip| !pod.ips.contains(ip));
         match &group.workload {
-            _ if secondary.any(|ip| self.pool.contains(*ip)) => Remedy::SecondaryNetwork,
+            _ if has_unlisted_address || secondary.any(|ip| self.pool.contains(*ip)) => {
+                Remedy::SecondaryNetwork
+            }
             _ if pod.mirror => Remedy::StaticPod,
             None if self.has_controllers => Remedy::NoController,
             None => Remedy::UnknownController,
@@ -389,10 +440,6 @@ impl<'a> Search<'a> {
     fn add_pods(&mut self, group: &'a PodGroup, names: impl Iterator<Item = &'a str>) {
         let cache = self.input.facts.cache;
         let namespace = group.namespace.as_str();
-        let vm = group
-            .workload
-            .as_ref()
-            .filter(|w| w.kind == "VirtualMachineInstance");
         let requested = if group.is_deleted {
             None
         } else {
@@ -425,12 +472,13 @@ impl<'a> Search<'a> {
             if addresses.is_empty() && requested.is_none() {
                 continue;
             }
+            let vm_pod = VmPod::classify(name, group.workload.as_ref());
             let remedy = match requested {
                 _ if group.is_deleted => Remedy::Terminating,
-                _ if vm.is_some() => Remedy::VirtualMachine,
+                _ if vm_pod.is_some() => Remedy::VirtualMachine,
                 None | Some(Remedy::TemplateAnnotation) if hangs => Remedy::InvalidAnnotation,
                 Some(remedy) => remedy,
-                None => self.remedy_of_pod(group, pod),
+                None => self.remedy_of_pod(group, pod, &addresses),
             };
             if !addresses.is_empty() && !group.is_deleted && remedy != Remedy::SecondaryNetwork {
                 self.moves.add_pod(group, pod);
@@ -444,16 +492,7 @@ impl<'a> Search<'a> {
                 }
                 continue;
             }
-            let entry = match (vm, &group.workload) {
-                (Some(vm), _) if !vm.name.is_empty() => self.entry(
-                    remedy,
-                    Object::namespaced("VirtualMachine", namespace, &vm.name),
-                ),
-                (_, Some(workload)) if !workload.name.is_empty() && !pod.mirror => {
-                    self.workload_entry(remedy, namespace, workload)
-                }
-                _ => self.entry(remedy, Object::namespaced("Pod", namespace, name)),
-            };
+            let entry = self.pod_entry(remedy, group, name, pod);
             entry.addresses.extend(addresses);
             entry.members.insert(name.into());
             entry.names_pool |= matches!(

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::super::residents::{Remedy, Resident, WorkloadName, rolls};
 use super::{Plan, Stage, step};
 use crate::cut_off::condition_of_replacement;
-use crate::{Command, Step, changes};
+use crate::{Command, Step, changes, runbooks};
 
 /// Maximum number of addresses in one command.
 const ADDRESSES_PER_COMMAND: usize = 500;
@@ -208,6 +208,7 @@ impl<'a> Plan<'a> {
                 description += " Also make sure that each StatefulSet can tolerate losing one \
                     pod, because a StatefulSet stops each pod before it starts the replacement.";
             }
+            description += &format!(" Stop if a rollout fails (see {}).", runbooks::RESTART);
         }
         if remedy.replaces_pods()
             && let Some(condition) = condition_of_replacement(&self.input.facts)

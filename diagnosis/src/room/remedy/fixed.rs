@@ -152,7 +152,10 @@ fn name_another_pool(
         entries.cloned().collect()
     };
     let namings = &side.shortage.namings;
-    let mut naming = namings.steps(facts, side.key.family, replace);
+    let mut naming = match namings.steps(facts, side.key.family, replace) {
+        Ok(steps) => steps,
+        Err(reservation) => return vec![reservation.instead_of("correct the list of pools")],
+    };
     if let Some(step) = naming.first_mut() {
         step.conditions.push(replacement.condition(unusable.why));
     }

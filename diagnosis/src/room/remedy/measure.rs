@@ -8,6 +8,7 @@ use ipam_accounting::plural::quantity;
 use ipnet::IpNet;
 
 use super::{Claimants, Growth, Side};
+use crate::fatal_reservation::FatalReservation;
 use crate::room::Lack;
 use crate::room::outcome::Outcome;
 use crate::trial::{Change, NewPool, Refusal, Setting, Trial};
@@ -59,7 +60,7 @@ pub(super) struct Stage<'a> {
     pub draft: Draft<'a>,
     steps: Vec<Step>,
     /// The steps that name its pool.
-    naming: Vec<Step>,
+    naming: Result<Vec<Step>, FatalReservation>,
 }
 
 impl Stage<'_> {
@@ -85,7 +86,10 @@ impl Stage<'_> {
                 Step::run(text, changes::release_empty_blocks()).with_effect(achieves),
             ]);
         }
-        let mut naming = self.naming.clone();
+        let mut naming = match &self.naming {
+            Ok(steps) => steps.clone(),
+            Err(reservation) => return vec![reservation.instead_of("extend the list of pools")],
+        };
         let Some(last) = naming.last_mut() else {
             return Step::achieving(self.steps.clone(), achieves);
         };
@@ -140,7 +144,7 @@ impl<'a> Draft<'a> {
         let mut draft = self.clone();
         let family = side.key.family;
         for measure in measures {
-            let mut naming = Vec::new();
+            let mut naming = Ok(Vec::new());
             match &measure {
                 Measure::Release(_) => draft.has_released = true,
                 Measure::FreeBlocks(_) | Measure::Configure(_) => {}
