@@ -8,6 +8,7 @@ pub mod calico;
 pub mod cluster;
 pub mod contract;
 pub mod control_plane;
+pub mod crash;
 pub mod dumps;
 pub mod forms;
 pub mod fuzz;

@@ -127,6 +127,7 @@ impl Terminal {
             .env("IPAMCTL_SECOND_READ_AFTER", "1s");
         let run = move || bash.output().expect("runs");
         let done = tokio::task::spawn_blocking(run).await.expect("ends");
+        crate::crash::assert_no_crash(&done);
         Ended {
             output: String::from_utf8(done.stdout).expect("text"),
             errors: String::from_utf8(done.stderr).expect("text"),

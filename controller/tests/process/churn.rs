@@ -14,6 +14,7 @@ use ipam_metrics::further::{FINDINGS, LAST_AUDIT};
 use ipam_objects::ApiGroup;
 use ipam_tests::cluster::plugin::{Network, Plugin};
 use ipam_tests::control_plane::{ControlPlane, create, remove};
+use ipam_tests::crash::assert_no_crash;
 use kube::Client;
 use kube::api::{Patch, PatchParams};
 use kube::core::Request;
@@ -111,7 +112,9 @@ impl Nodes {
 fn ipamctl(args: &[&str]) -> Output {
     let program = Path::new(env!("CARGO_BIN_EXE_ipam-operator")).with_file_name("ipamctl");
     let done = Command::new(program).args(args).output();
-    done.expect("cargo test --workspace builds ipamctl, too")
+    let done = done.expect("cargo test --workspace builds ipamctl, too");
+    assert_no_crash(&done);
+    done
 }
 
 fn notes(output: &Output) -> String {

@@ -9,6 +9,7 @@ use http::{HeaderMap, StatusCode, header};
 use ipam_operator::http::ports::{PortLimits, serve};
 use ipam_operator::http::tls::Certificate;
 use ipam_operator::threads::{OwnThread, spawn_with_runtime};
+use ipam_tests::crash::assert_no_crash;
 use serde_json::{Value, json};
 
 use super::page::start_on_example;
@@ -81,6 +82,7 @@ fn handles_are_escaped_in_warnings_and_in_the_timeline() {
     let mut command = operator(&["run", "--fast-forward", "--log-format=text"]);
     command.args(["--log-level=warn", "--load"]);
     let output = command.arg(dump.path()).output().expect("runs");
+    assert_no_crash(&output);
     let log = String::from_utf8_lossy(&output.stderr);
     assert!(log.contains("count of the handle not lowered"), "{log:?}");
     for text in [log, String::from_utf8_lossy(&output.stdout)] {

@@ -44,6 +44,8 @@ use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
+use ipam_tests::crash::has_crashed;
+
 /// Timeout for expected log lines, long enough for a machine that is busy with other tests.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -60,10 +62,13 @@ fn operator(args: &[&str]) -> Command {
     command
 }
 
-/// A running operator and its standard error.
+/// A running operator and its standard error. Dropping it fails the test if it has crashed.
 struct Running {
     child: Child,
     lines: Receiver<String>,
+    /// The lines that report a panic.
+    panics: Receiver<String>,
+    is_killed: bool,
 }
 
 impl Running {
@@ -79,11 +84,21 @@ impl Running {
             .expect("runs");
         let log = BufReader::new(child.stderr.take().expect("piped")).lines();
         let (out, lines) = channel();
+        let (report, panics) = channel();
         std::thread::spawn(move || {
-            log.map_while(Result::ok)
-                .try_for_each(|line| out.send(line))
+            log.map_while(Result::ok).try_for_each(|line| {
+                if has_crashed(None, &line) {
+                    report.send(line.clone())?;
+                }
+                out.send(line)
+            })
         });
-        Self { child, lines }
+        Self {
+            child,
+            lines,
+            panics,
+            is_killed: false,
+        }
     }
 
     /// Reads lines until one contains `part`, and returns that line.
@@ -111,6 +126,7 @@ impl Running {
 
     /// Kills the process, like a crash.
     fn kill(&mut self) {
+        self.is_killed = true;
         self.child.kill().expect("killed");
         drop(self.child.wait());
     }
@@ -130,8 +146,18 @@ impl Running {
 
 impl Drop for Running {
     fn drop(&mut self) {
+        let status = if self.is_killed {
+            None
+        } else {
+            self.child.try_wait().unwrap_or_default()
+        };
         drop(self.child.kill());
         drop(self.child.wait());
+        let panics: String = self.panics.try_iter().collect();
+        assert!(
+            std::thread::panicking() || !has_crashed(status, &panics),
+            "the operator crashed ({status:?}): {panics}"
+        );
     }
 }
 

@@ -6,6 +6,7 @@ use std::process::Command;
 
 use ipam_objects::ApiGroup;
 use ipam_tests::control_plane::{create, remove, replace};
+use ipam_tests::crash::assert_no_crash;
 use serde_json::{Value, json};
 
 use super::chart::{Installed, until};
@@ -38,6 +39,7 @@ const DUMP: &str = "\
 /// Returns the exit status, standard output and standard error.
 fn run(command: &mut Command) -> (Option<i32>, String, String) {
     let done = command.env("NO_COLOR", "1").output().expect("runs");
+    assert_no_crash(&done);
     let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
     (done.status.code(), text(&done.stdout), text(&done.stderr))
 }

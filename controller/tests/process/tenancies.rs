@@ -19,6 +19,7 @@ use ipam_objects::ApiGroup;
 use ipam_objects::text::to_rfc3339;
 use ipam_tests::cluster::plugin::Plugin;
 use ipam_tests::control_plane::{ControlPlane, Process, create};
+use ipam_tests::crash::{assert_no_crash, has_crashed};
 use ipam_tests::large::process::signal;
 use ipam_tests::proxy::{LastingFault, Proxy, Spoil};
 use ipam_tests::say;
@@ -61,7 +62,9 @@ async fn pass(tenths: u64) {
 fn ipamctl(args: &[&str]) -> std::process::Output {
     let program = Path::new(env!("CARGO_BIN_EXE_ipam-operator")).with_file_name("ipamctl");
     let done = block_in_place(|| Command::new(program).args(args).output());
-    done.expect("cargo test --workspace builds ipamctl, too")
+    let done = done.expect("cargo test --workspace builds ipamctl, too");
+    assert_no_crash(&done);
+    done
 }
 
 impl Scene {
@@ -159,7 +162,9 @@ impl Scene {
     async fn until(&self, name: &str, holds: impl Fn(&str) -> bool) {
         let read = || std::fs::read_to_string(self.log(name)).expect("a log");
         for _ in 0..900 {
-            if holds(&read()) {
+            let log = read();
+            assert!(!has_crashed(None, &log), "{log}");
+            if holds(&log) {
                 return;
             }
             pass(2).await;

@@ -7,6 +7,7 @@ use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::Path;
 use std::process::Command;
 
+use ipam_tests::crash::assert_no_crash;
 use serde_json::Value;
 
 use crate::support::shell::{GROUPS, NOW, dump, example, folder, ipamctl, name, repo, result, run};
@@ -27,7 +28,7 @@ fn check(from: &str, report: &str) -> Command {
 fn report() -> String {
     let (_dir, folder) = folder();
     let path = folder.join("report");
-    check(GROUPS[0], text(&path)).output().expect("runs");
+    assert_no_crash(&check(GROUPS[0], text(&path)).output().expect("runs"));
     read(&path)
 }
 
@@ -119,14 +120,14 @@ fn a_replaced_file_keeps_its_links_and_permissions() {
     let [file, link, usual] = ["file", "link", "usual"].map(|name| folder.join(name));
     let mode = |path: &Path| path.metadata().expect("exists").permissions().mode() & 0o777;
     symlink("file", &link).expect("linked");
-    check(GROUPS[0], text(&link)).output().expect("runs");
+    assert_no_crash(&check(GROUPS[0], text(&link)).output().expect("runs"));
     fs::write(&usual, "").expect("written");
     assert_eq!(mode(&file), mode(&usual), "a new file follows the umask");
 
     fs::write(&file, "old").expect("written");
     fs::set_permissions(&file, Permissions::from_mode(0o640)).expect("changed");
     let reader = File::open(&file).expect("readable");
-    check(GROUPS[0], text(&link)).output().expect("runs");
+    assert_no_crash(&check(GROUPS[0], text(&link)).output().expect("runs"));
     assert!(link.is_symlink() && read(&file) == report());
     assert_eq!(mode(&file), 0o640);
     assert!(std::io::read_to_string(reader).expect("readable") == "old");

@@ -6,6 +6,7 @@ use std::fs::File;
 use ipam_client::Connection;
 use ipam_client::admin::{OperatorPod, read_admin_port};
 use ipam_tests::control_plane::{ControlPlane, get};
+use ipam_tests::crash::assert_no_crash;
 use serde_json::{Value, json};
 
 use crate::support::mock::{FUTURE, Mock, REFUSAL, Seen, id_token, issue, oidc_user};
@@ -179,7 +180,7 @@ async fn a_credential_plugin_may_use_the_terminal_unless_its_mode_is_never() {
         let mut command = ipamctl(&["check", "--kubeconfig"]);
         command.arg(server.file("kubeconfig"));
         command.stdin(File::open("/dev/ptmx").expect("a new terminal"));
-        command.output().expect("runs");
+        assert_no_crash(&command.output().expect("runs"));
         let info: Value = serde_json::from_str(&server.read("runs")).expect("JSON");
         assert_eq!(info["spec"]["interactive"], is_interactive, "{mode}");
     }

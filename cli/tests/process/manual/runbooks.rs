@@ -22,6 +22,7 @@ use ipam_operator::observe::dependencies::Dependencies;
 use ipam_tests::control_plane::{
     ControlPlane, create, create_namespace, get, remove, replace, tool,
 };
+use ipam_tests::crash::assert_no_crash;
 use ipam_tests::golden::golden;
 use ipam_tests::script::World;
 use serde_json::{Value, json};
@@ -403,6 +404,7 @@ impl Example {
             .env("USER", "alice")
             .output()
             .expect("bash runs");
+        assert_no_crash(&done);
         let text = String::from_utf8([done.stdout, done.stderr].concat()).expect("text");
         assert!(!text.is_empty(), "{command} prints nothing");
         assert_ne!(done.status.code(), Some(1), "{command} fails: {text}");

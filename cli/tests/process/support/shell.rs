@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
+use ipam_tests::crash::assert_no_crash;
 use ipam_tests::program;
 
 use crate::support::lab::Lab;
@@ -39,8 +40,9 @@ pub fn ipamctl(args: &[&str]) -> Command {
 }
 
 /// Returns standard output, standard error and the exit status. Leaves out the note that names the
-/// cluster, whose port differs in each run.
+/// cluster, whose port differs in each run. Fails the test if the program has crashed.
 pub fn result(output: &Output) -> (String, String, Option<i32>) {
+    assert_no_crash(output);
     let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).expect("text");
     let errors = text(&output.stderr);
     let lines = errors.split_inclusive('\n');
@@ -130,7 +132,7 @@ pub fn answered(lab: &Lab, answer: &str) -> String {
         .args(["-c", script, "sh", answer])
         .env("IPAMCTL", env!("CARGO_BIN_EXE_ipamctl"))
         .env("KUBECONFIG", &lab.kubeconfig);
-    String::from_utf8(shell.output().expect("runs").stdout).expect("text")
+    result(&shell.output().expect("runs")).0
 }
 
 /// Runs a script in a folder. `$0` is the program.

@@ -201,6 +201,7 @@ impl Programs {
     /// Runs a command line. If it writes the file `OUT`, that file counts as its output.
     pub fn run(&self, line: &str) -> Output {
         let done = self.command(line).output().expect("runs");
+        ipam_tests::crash::assert_no_crash(&done);
         let out = self.scratch.path().join("out");
         let text = std::fs::read(&out).unwrap_or(done.stdout);
         drop(std::fs::remove_file(out));
