@@ -143,8 +143,8 @@ series! {
         "Number of addresses selected for release in audit mode that another component later \
          released.";
     AUDIT_CONTRADICTED "ipam_gc_audit_contradicted_total" Counter Always []
-        "Number of addresses selected for release in audit mode that a pod or node later reported \
-         using under the same allocation.";
+        "Number of release decisions in audit mode that proved wrong. A pod or node later reported \
+         the address, although its allocation had not changed.";
     BUILD "ipam_operator_build_info" Gauge Always ["version", "revision"]
         "Version and revision of the build. The value is always 1.";
     LEADER "ipam_operator_leader" Gauge Always []

@@ -27,7 +27,8 @@ pub struct ConfigureArgs {
     #[arg(long, value_name = "N", group = "settings", value_parser = integer::<u32>)]
     pub max_blocks_per_host: Option<u32>,
 
-    /// Whether KubeVirt virtual machines keep their addresses. Requires Calico v3.32.
+    /// Whether KubeVirt virtual machines keep their addresses. Disabling this also prevents live
+    /// migration. Requires Calico v3.32.
     #[arg(long, value_enum, value_name = "MODE", group = "settings")]
     pub kubevirt_ip_persistence: Option<Persistence>,
 
