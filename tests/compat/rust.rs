@@ -10,7 +10,7 @@
 // The `api.rs` of a release repeats nearly all checks of its predecessor. So only the newest is
 // kept, and `earlier_api.rs` has the earlier checks that it lacks.
 #[rustfmt::skip]
-#[path = "releases/09bb50c/api.rs"]
+#[path = "releases/ea94f9e/api.rs"]
 mod api;
 #[rustfmt::skip]
 mod earlier_api;
@@ -42,3 +42,4 @@ release!(release_fa659d7, "releases/fa659d7");
 release!(release_4db80ea, "releases/4db80ea");
 release!(release_c7daa43, "releases/c7daa43");
 release!(release_09bb50c, "releases/09bb50c");
+release!(release_ea94f9e, "releases/ea94f9e");
