@@ -229,7 +229,7 @@ groups:
       description: The operator's caches have not synced since it started, there is no leader, or the cluster has no IP pool. The operator is not releasing leaked addresses. Run `ipamctl status` to find the cause.
       runbook_url: docs/runbooks.md#ipamoperatornoclusterseries
       summary: ipam-operator{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }} is running but exports no IP pool metrics.
-    expr: max by (cluster) (up{job="ipam-operator"}) == 1 unless on (cluster) ipam_ippool_size{job="ipam-operator"}
+    expr: max by (cluster) (up{job="ipam-operator"}) == 1 unless on (cluster) ipam_ippool_allocatable{job="ipam-operator"}
     for: 15m
     labels:
       severity: warning
@@ -300,7 +300,7 @@ groups:
     annotations:
       description: The operator may be unable to release leaked addresses. Run `ipamctl status` to see the server's message, which names the admission policy, webhook or permission.
       runbook_url: docs/runbooks.md#ipamoperatorwritesforbidden
-      summary: The API server refuses writes of ipam-operator{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}.
+      summary: The API server is rejecting writes from ipam-operator{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}.
     expr: min without (instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (ipam_operator_condition{job="ipam-operator", condition="WritesPermitted"} or last_over_time(ipam_operator_condition{job="ipam-operator", condition="WritesPermitted"}[2m])) == 0 and on (cluster, namespace) max without (instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (ipam_operator_mode{job="ipam-operator", mode="enforce"} or last_over_time(ipam_operator_mode{job="ipam-operator", mode="enforce"}[2m])) == 1
     for: 15m
     labels:

@@ -7,7 +7,7 @@ use super::doctor;
 use crate::drain::outages::{DISABLE, PoolUsers as _};
 use crate::drain::{DRAIN, Workloads as _, drained, enabled, owned};
 use crate::support::cluster::{items, printed};
-use crate::support::fixtures::{SandboxEvents as _, full, roomy};
+use crate::support::fixtures::{SandboxEvents as _, full, of_tunnel, roomy};
 use crate::support::printed::Printed;
 use crate::support::wording::wording;
 
@@ -109,21 +109,19 @@ fn no_pod_is_replaced_while_the_entry_crashes_the_plugin() {
 
 #[test]
 fn calico_node_is_not_restarted_while_the_entry_crashes_it() {
-    let cluster = roomy()
-        .change(
-            "IPPool",
-            json!({"spec": {"vxlanMode": "Always", "ipipMode": "Never"}}),
-        )
-        .change(
-            "Node",
-            json!({"metadata": {"annotations": {"projectcalico.org/IPv4Address": "192.0.2.1/24"}}}),
-        );
-    let in_conflict = cluster.clone().change(
-        "Node",
-        json!({"metadata": {"annotations": {"projectcalico.org/IPv4VXLANTunnelAddr": "10.0.0.0"}}}),
-    );
-    for cluster in [cluster, in_conflict] {
-        withholds(&cluster, "doctor", "calico-node").suggests(&[EDIT]);
+    let tunnel = "projectcalico.org/IPv4VXLANTunnelAddr";
+    let without_tunnel = Cluster::new("v3.32.1")
+        .pool("p", "10.0.0.0/24")
+        .spec(json!({"vxlanMode": "Always", "ipipMode": "Never"}))
+        .node("a")
+        .annotated(tunnel, "10.0.0.0")
+        .block("10.0.0.0/29", "a", &[of_tunnel("a")])
+        .used("10.0.0.8/29", "a", 1)
+        .node("b")
+        .with(json!({"metadata": {"creationTimestamp": "2026-11-01T00:00:00Z"}}));
+    let in_conflict = without_tunnel.clone().annotated(tunnel, "10.0.0.0");
+    for cluster in [without_tunnel.waiting("w", "b"), in_conflict] {
+        withholds(&cluster, "doctor", "delete pod -A").suggests(&[EDIT]);
     }
 }
 
