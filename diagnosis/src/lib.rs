@@ -151,7 +151,7 @@ pub fn diagnose_with(facts: &Facts<'_>, forecast: &Forecast<'_>) -> Diagnosis {
         findings: Some(&findings),
         ..*facts
     }));
-    problems.extend(facts.operator.problems());
+    problems.extend(facts.operator.problems(facts));
     symptoms::join_pods_of_operator(facts.operator, &waiting, &mut problems);
     symptoms::join_breaker(facts, &mut problems);
     symptoms::join_pods_of_broken_nodes(&mut problems);

@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 
 use ipam_inspect::installed::{Condition, Health, OperatorState, Overdue};
 
+use crate::fatal_reservation::FatalReservation;
 use crate::problem::Figure;
 use crate::{
-    Affected, Area, Command, Fate, Forecast, Gap, Problem, ProblemKind, Severity, Step, changes,
-    runbooks,
+    Affected, Area, Command, Facts, Fate, Forecast, Gap, Problem, ProblemKind, Severity, Step,
+    changes, runbooks,
 };
 
 /// Conditions for which there is another problem.
@@ -124,11 +125,11 @@ impl OperatorPresence {
     }
 
     /// Returns what is wrong with it, apart from the leaks that it keeps.
-    pub(crate) fn problems(&self) -> Vec<Problem> {
+    pub(crate) fn problems(&self, facts: &Facts<'_>) -> Vec<Problem> {
         if let Self::Several(all) = self {
             let each = all
                 .iter()
-                .flat_map(|(namespace, one)| one.problems_in(namespace));
+                .flat_map(|(namespace, one)| one.problems_in(facts, namespace));
             return each.collect();
         }
         let Some(state) = self.state() else {
@@ -161,7 +162,7 @@ impl OperatorPresence {
             if name == "ConfigNeedsRestart" {
                 let cause = "the operator needs a restart".into();
                 problems.push(Problem {
-                    steps: vec![restart(state)],
+                    steps: vec![restart(facts, state)],
                     ..problem(ProblemKind::OperatorNeedsRestart, cause).with_detail(message)
                 });
             } else if !SHOWN_ELSEWHERE.contains(&name.as_str())
@@ -184,8 +185,8 @@ impl OperatorPresence {
     }
 
     /// Returns the problems of one of several operators.
-    fn problems_in(&self, namespace: &str) -> Vec<Problem> {
-        let mut problems = self.problems();
+    fn problems_in(&self, facts: &Facts<'_>, namespace: &str) -> Vec<Problem> {
+        let mut problems = self.problems(facts);
         // The leaks do not show this, because their forecast follows none of the operators.
         if self
             .state()
@@ -245,7 +246,10 @@ fn next_steps(state: &OperatorState) -> Vec<Step> {
     )]
 }
 
-fn restart(state: &OperatorState) -> Step {
+fn restart(facts: &Facts<'_>, state: &OperatorState) -> Step {
+    if let Some(reservation) = FatalReservation::find(facts) {
+        return reservation.instead_of("restart the operator");
+    }
     let command = state
         .deployment
         .as_ref()

@@ -79,6 +79,9 @@ pub fn downgrade(crd: &mut Value, release: &str) {
         strip(spec, "x-kubernetes-validations");
         strip(spec, "x-kubernetes-list-type");
     }
+    if kind == "IPReservation" && lacks("v3.33") {
+        strip(spec, "format");
+    }
     if kind == "IPPool" && lacks("v3.32") {
         remove(&mut spec["properties"]["assignmentMode"], "default");
     }

@@ -14,6 +14,7 @@ use ipam_accounting::{Inventory, Time};
 use super::Remedies;
 use super::cause::address;
 use super::steps::MAX_NAMES;
+use crate::fatal_reservation::FatalReservation;
 use crate::step::first_steps;
 use crate::{Affected, Step, changes, runbooks};
 
@@ -42,6 +43,11 @@ fn allocations_by_service(cache: &Inventory) -> AllocationsByService<'_> {
 
 impl Remedies<'_> {
     pub(super) fn release_unowned(&self, findings: &[&AnyFinding]) -> Vec<Step> {
+        // The release waits too, because no later check would ask for the restart that it needs.
+        if let Some(reservation) = FatalReservation::find(&self.facts) {
+            let action = "release the addresses or restart calico-kube-controllers";
+            return vec![reservation.instead_of(action)];
+        }
         let (doubtful, left_over): (Vec<_>, Vec<_>) = findings
             .iter()
             .copied()

@@ -7,7 +7,9 @@ use std::process::Command;
 
 use ipam::{Clock as _, SystemClock};
 use ipam_objects::ApiGroup;
+use ipam_tests::calico;
 use ipam_tests::control_plane::{create, create_namespace, get, remove, tool};
+use ipam_tests::lab::cluster::Cluster;
 use serde_json::{Value, json};
 
 use crate::support::cluster;
@@ -16,7 +18,7 @@ use crate::support::fixtures::full;
 use crate::support::kubelet;
 use crate::support::lab::{Lab, lab};
 use crate::support::printed::Printed;
-use crate::support::shell::{ipamctl, result};
+use crate::support::shell::{dump, ipamctl, name, result};
 use crate::support::wording::wording;
 
 const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/ops/leases";
@@ -192,7 +194,10 @@ async fn read(lab: &Lab, path: &str) -> Value {
 
 /// Installs an operator in enforce mode whose pod `leader` runs and holds the Lease.
 async fn with_leader() -> Lab {
-    let lab = Lab::new(ApiGroup::V1).await;
+    add_leader(Lab::new(ApiGroup::V1).await).await
+}
+
+async fn add_leader(lab: Lab) -> Lab {
     create_namespace(&lab.plane.client().await, "ops").await;
     install(&lab, "config.mode=enforce,config.gc.leakGracePeriod=15m");
     start_pod(&lab).await;
@@ -226,21 +231,50 @@ async fn a_leader_that_renews_its_lease_does_not_count_as_stopped() {
     wording.add(&explain_a_leak());
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-#[ignore = "needs tests/tools"]
-async fn a_setting_that_waits_is_named_with_the_restart() {
-    let lab = with_leader().await;
+/// Lets the admin port answer as that of a leader with a setting that needs a restart.
+async fn serve_waiting_setting(lab: &Lab) {
     let waits = json!({"type": "ConfigNeedsRestart", "status": "True", "reason": "NotGood",
         "message": "the change to log.tenancies takes effect only after a restart"});
     let status = json!({"mode": "enforce", "leader": true, "conditions": [waits]});
     let port = kubelet::start("ops/leader", "/status", status.to_string()).await;
-    use_kubelet(&lab, port).await;
+    use_kubelet(lab, port).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "needs tests/tools"]
+async fn a_setting_that_waits_is_named_with_the_restart() {
+    let lab = with_leader().await;
+    serve_waiting_setting(&lab).await;
     operator_is(&lab, "problem", &["operator-needs-restart"]).mentions(&["log.tenancies"]);
 
     let template = async || read(&lab, DEPLOYMENT).await["spec"]["template"].take();
     let before = template().await;
     follow(&lab, &problems(&lab)["operator-needs-restart"]);
     assert_ne!(template().await, before, "the pods are replaced");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "needs tests/tools"]
+async fn the_restart_waits_until_a_reservation_that_crashes_calico_is_corrected() {
+    let mistyped = json!({"reservedCIDRs": ["10.0.0.32-10.0.0.33"]});
+    let cluster = Cluster::new("v3.32.1").pool("p", "10.0.0.0/24").calico(
+        "IPReservation",
+        "appliances",
+        mistyped,
+    );
+    let plane = calico::start(ApiGroup::V1, "v3.32").await;
+    plane.fill(name(&dump(&cluster.0))).await;
+    let lab = add_leader(Lab::over(plane).await).await;
+    serve_waiting_setting(&lab).await;
+    let advice = || operator_is(&lab, "problem", &["operator-needs-restart"]);
+    advice()
+        .never_suggests(&["rollout restart"])
+        .suggests(&["edit ipreservations.crd.projectcalico.org appliances"]);
+
+    let reservation = "/apis/crd.projectcalico.org/v1/ipreservations/appliances";
+    let corrected = json!({"spec": {"reservedCIDRs": ["10.0.0.32/31"]}});
+    lab.patch(reservation, corrected).await;
+    advice().suggests(&["rollout restart"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

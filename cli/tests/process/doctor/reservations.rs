@@ -4,6 +4,7 @@ use ipam_tests::lab::cluster::Cluster;
 use serde_json::json;
 
 use super::doctor;
+use super::rows::with_balancers;
 use crate::drain::outages::{DISABLE, PoolUsers as _};
 use crate::drain::{DRAIN, Workloads as _, drained, enabled, owned};
 use crate::support::cluster::{items, printed};
@@ -122,6 +123,21 @@ fn calico_node_is_not_restarted_while_the_entry_crashes_it() {
     let in_conflict = without_tunnel.clone().annotated(tunnel, "10.0.0.0");
     for cluster in [without_tunnel.waiting("w", "b"), in_conflict] {
         withholds(&cluster, "doctor", "delete pod -A").suggests(&[EDIT]);
+    }
+}
+
+#[test]
+fn calicos_controller_is_not_restarted_while_the_entry_crashes_the_plugin() {
+    let wording = wording!();
+    let mut cluster = with_balancers(2, json!({}));
+    cluster
+        .0
+        .retain(|object| object["metadata"]["name"] != "s0");
+    for command in ["doctor", "check"] {
+        withholds(&cluster, command, "release --unowned 192.0.2.0")
+            .omits(&["#services-without-an-address"])
+            .suggests(&[EDIT])
+            .worded(&wording);
     }
 }
 
