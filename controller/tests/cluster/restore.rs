@@ -14,6 +14,7 @@ use ipam_tests::cluster::agents::path;
 use ipam_tests::cluster::checker::Limits;
 use ipam_tests::cluster::view::{ObservedAddress, ObservedBlock, Pod};
 use ipam_tests::cluster::{BeforeRestore, TestCluster};
+use ipam_tests::crash::assert_no_crash;
 use ipam_tests::large::probe::ask;
 use serde_json::{Value, json};
 
@@ -151,6 +152,7 @@ async fn ipamctl(cluster: &TestCluster, args: &[&str]) -> (Option<i32>, String) 
     let done = tokio::task::spawn_blocking(move || command.output()).await;
     let done = done.expect("ends");
     let done = done.expect("cargo test --workspace builds ipamctl, too");
+    assert_no_crash(&done);
     let text = String::from_utf8_lossy(&[done.stdout, done.stderr].concat()).into_owned();
     (done.status.code(), text)
 }

@@ -8,6 +8,7 @@ use ipam_metrics::further::{NODE_ROOM, POOL_LOW, POOL_WITHOUT};
 use ipam_objects::ApiGroup;
 use ipam_tests::cluster::TestCluster;
 use ipam_tests::cluster::scenario::Scenario;
+use ipam_tests::crash::assert_no_crash;
 use serde_json::{Value, json};
 
 use super::{ALONE, VALUES, limits};
@@ -31,6 +32,7 @@ async fn room(cluster: &TestCluster) -> (u64, Option<i32>) {
     ]);
     let done = tokio::task::spawn_blocking(move || command.arg(kubeconfig).output());
     let done = (done.await.expect("ends")).expect("cargo test --workspace builds ipamctl, too");
+    assert_no_crash(&done);
     let list: Value = serde_json::from_slice(&done.stdout).unwrap_or_else(|_| panic!("{done:?}"));
     let room = list["items"][0]["room"].as_u64().expect("a number");
     (room, done.status.code())

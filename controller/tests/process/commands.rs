@@ -25,6 +25,7 @@ use std::process::{Command, Output};
 use clap::Parser as _;
 use ipam_objects::ApiGroup;
 use ipam_tests::control_plane::{ControlPlane, create, free_ports, tool};
+use ipam_tests::crash::assert_no_crash;
 use ipam_tests::say;
 use serde_json::json;
 
@@ -204,6 +205,7 @@ impl Shell {
             .env("KUBECONFIG", &self.kubeconfig)
             .output()
             .expect("bash runs");
+        assert_no_crash(&done);
         if done.status.success() {
             self.history.borrow_mut().insert(script.to_owned());
         }

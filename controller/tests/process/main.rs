@@ -48,6 +48,8 @@ use ipam_tests::crash::has_crashed;
 
 /// Timeout for expected log lines, long enough for a machine that is busy with other tests.
 const TIMEOUT: Duration = Duration::from_secs(120);
+/// Timeout for the end of the log of a process that has ended. Its children may keep the pipe open.
+const LAST_LINE: Duration = Duration::from_secs(2);
 
 fn repo(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path)
@@ -153,7 +155,9 @@ impl Drop for Running {
         };
         drop(self.child.kill());
         drop(self.child.wait());
-        let panics: String = self.panics.try_iter().collect();
+        // The channel closes when the thread has read the last line.
+        let next_panic = || self.panics.recv_timeout(LAST_LINE).ok();
+        let panics: String = std::iter::from_fn(next_panic).collect();
         assert!(
             std::thread::panicking() || !has_crashed(status, &panics),
             "the operator crashed ({status:?}): {panics}"

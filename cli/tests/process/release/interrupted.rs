@@ -11,6 +11,7 @@ use http::Method;
 use ipam::model::HandleKind;
 use ipam::{Freshness, Table};
 use ipam_tests::control_plane::get;
+use ipam_tests::crash::assert_no_crash;
 use ipam_tests::lab::cluster::Cluster;
 use serde_json::Value;
 use signal_hook::consts::{SIGINT, SIGTERM};
@@ -61,7 +62,9 @@ async fn interrupted(
             assert!(status.expect("runs").success());
         }
     };
-    while_held(lab, treat, program, send).await
+    let output = while_held(lab, treat, program, send).await;
+    assert_no_crash(&output);
+    output
 }
 
 async fn list(lab: &Lab, path: &str) -> Vec<Value> {

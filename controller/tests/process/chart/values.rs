@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use ipam_operator::config::keys::{KEYS, Key, ValueKind};
+use ipam_tests::crash::assert_no_crash;
 
 use super::*;
 
@@ -87,7 +88,9 @@ async fn status_names_a_setting_that_waits_for_a_restart() {
     let names_the_key = async |admin: &str| {
         let mut status = std::process::Command::new(&ipamctl);
         let done = status.args(["status", "--address", admin]).output();
-        let text = String::from_utf8(done.expect("runs").stdout).expect("text");
+        let done = done.expect("runs");
+        assert_no_crash(&done);
+        let text = String::from_utf8(done.stdout).expect("text");
         let has_passed = text.contains("finished its last reconciliation");
         let is_condition = |line: &str| {
             line.contains("Condition ConfigNeedsRestart on ") && line.contains(" has been True ")

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use ipam::MonotonicClock;
 use ipam_tests::control_plane::remove;
+use ipam_tests::crash::assert_no_crash;
 use ipam_tests::say;
 use ipnet::IpNet;
 
@@ -27,6 +28,7 @@ fn adopt(installed: &Installed) {
         .arg(installed.plane.file("kubeconfig"))
         .output()
         .expect("runs");
+    assert_no_crash(&done);
     say(format_args!("{}", String::from_utf8_lossy(&done.stdout)));
 }
 
