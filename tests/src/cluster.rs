@@ -44,6 +44,7 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::interval;
 use writes::Write;
 
+pub use self::failure::logs_in;
 pub use self::restore::BeforeRestore;
 use crate::control_plane::{ControlPlane, Process, create, free_ports, helm, tool};
 use crate::proxy::{Overdue, Proxy};

@@ -1,6 +1,7 @@
 //! Notices the crash of a program, whose output would satisfy every assertion that a text is absent.
 
 use std::os::unix::process::ExitStatusExt as _;
+use std::path::PathBuf;
 use std::process::{ExitStatus, Output};
 
 /// The exit status of a Rust program whose main thread has panicked, and those with which a shell
@@ -32,6 +33,20 @@ pub fn assert_no_crash(output: &Output) {
         "the program crashed ({}): {errors}",
         output.status
     );
+}
+
+/// Fails the test if one of these named logs reports a panic, unless the test has failed already.
+///
+/// # Panics
+/// A log does.
+pub fn assert_no_crash_in_logs(logs: impl Iterator<Item = (PathBuf, String)>) {
+    if std::thread::panicking() {
+        return;
+    }
+    for (name, log) in logs {
+        let name = name.display();
+        assert!(!has_crashed(None, &log), "{name} reports a crash: {log}");
+    }
 }
 
 #[cfg(test)]

@@ -17,9 +17,10 @@ use ipam::{Clock as _, SystemClock, Time};
 use ipam_client::KubeStore;
 use ipam_objects::ApiGroup;
 use ipam_objects::text::to_rfc3339;
+use ipam_tests::cluster::logs_in;
 use ipam_tests::cluster::plugin::Plugin;
 use ipam_tests::control_plane::{ControlPlane, Process, create};
-use ipam_tests::crash::{assert_no_crash, has_crashed};
+use ipam_tests::crash::{assert_no_crash, assert_no_crash_in_logs, has_crashed};
 use ipam_tests::large::process::signal;
 use ipam_tests::proxy::{LastingFault, Proxy, Spoil};
 use ipam_tests::say;
@@ -50,6 +51,12 @@ struct Scene {
     /// Held for reading during each call of the plugin.
     calls: tokio::sync::RwLock<()>,
     logs: TempDir,
+}
+
+impl Drop for Scene {
+    fn drop(&mut self) {
+        assert_no_crash_in_logs(logs_in(self.logs.path()));
+    }
 }
 
 async fn pass(tenths: u64) {

@@ -13,7 +13,7 @@ use serde_json::Value;
 
 use super::TestCluster;
 use super::view::{ObservedAddress, Pod, tunnels};
-use crate::crash::has_crashed;
+use crate::crash::assert_no_crash_in_logs;
 use crate::say;
 
 /// Maximum number of lines that are printed from the history, and from each log.
@@ -162,16 +162,9 @@ impl Drop for TestCluster {
     fn drop(&mut self) {
         if std::thread::panicking() {
             say(self.describe_failure(&LAST_PANIC.take()));
-            return;
         }
-        // A process can outlive the panic of a thread, or panic after it was told to end.
-        let crashed = self
-            .operators()
-            .read_logs()
-            .find(|(_, log)| has_crashed(None, log));
-        if let Some((name, log)) = crashed {
-            panic!("the operator crashed, as {} shows: {log}", name.display());
-        }
+        // A process can outlive the panic of a thread.
+        assert_no_crash_in_logs(self.operators().read_logs());
     }
 }
 

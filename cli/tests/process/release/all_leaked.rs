@@ -10,6 +10,7 @@ use axum::response::IntoResponse as _;
 use http::StatusCode;
 use ipam::MonotonicClock;
 use ipam_tests::control_plane::{create, get, remove};
+use ipam_tests::crash::has_crashed;
 use ipam_tests::lab::cluster::Cluster;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
@@ -169,6 +170,7 @@ async fn the_wait_is_shown_and_kept() {
     let mut program = ipamctl(&args).stderr(Stdio::piped()).spawn().expect("runs");
     let notes = BufReader::new(program.stderr.take().expect("piped"));
     let seconds = notes.lines().map_while(Result::ok).find_map(|line| {
+        assert!(!has_crashed(None, &line), "{line}");
         let (seconds, _) = line.strip_prefix("note: waiting ")?.split_once(' ')?;
         seconds.parse::<u32>().ok()
     });
