@@ -1,4 +1,4 @@
-//! Every public item of release ea94f9e, as a user can use it.
+//! Every public item of release f44e3f4, as a user can use it.
 
 macro_rules! released { () => {
     // Not checked: ipam::Datastore: an impl by a user, because the trait has a blanket impl
