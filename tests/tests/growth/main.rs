@@ -11,6 +11,9 @@
 //! CPU time. `GROWTH_BLOCKS=n` sets the smaller size, and `GROWTH_ONLY=TEXT` selects the jobs whose
 //! shape or commands contain the text.
 
+// The futures nest so deeply that a newer compiler can exceed the default limit.
+#![recursion_limit = "256"]
+
 mod cluster;
 mod commands;
 mod cost;

@@ -1,6 +1,9 @@
 //! Shows on a simulated cluster how leaked addresses fill a pool, and how the operator reclaims
 //! them. `tests/rigs/demo` builds and starts this.
 
+// The futures nest so deeply that a newer compiler can exceed the default limit.
+#![recursion_limit = "256"]
+
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;

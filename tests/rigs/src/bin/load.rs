@@ -1,6 +1,9 @@
 //! Runs the operator on a large cluster with real controllers whose pods are replaced all the time;
 //! `tests/long/load` builds and starts this.
 
+// The futures nest so deeply that a newer compiler can exceed the default limit.
+#![recursion_limit = "256"]
+
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
