@@ -9,12 +9,13 @@ permissions:
   contents: read
 
 jobs:
-  # A newcomer's first commands. The other workflows run these tests with an optimised build.
+  # A newcomer's first commands, with the newest Rust. The other workflows run these tests with the
+  # oldest supported version and an optimised build.
   readme:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     env:
-      RUSTUP_TOOLCHAIN: "1.95"
+      RUSTUP_TOOLCHAIN: stable
     steps:
       - uses: actions/checkout@v5
         with:
