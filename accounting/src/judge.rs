@@ -69,6 +69,11 @@ pub trait Evidence {
     fn sandbox_relation(&self, _ip: IpAddr, _pod: PodId, _facts: &PodFacts) -> SandboxRelation {
         SandboxRelation::Undetermined
     }
+    /// Returns whether the handle with which `ip` is allocated to `pod` contains a container id and
+    /// a network other than `k8s-pod-network`. A pod may use such an address without reporting it.
+    fn is_outside_default_network(&self, _ip: IpAddr, _pod: PodId) -> bool {
+        false
+    }
 }
 
 /// How an allocation relates to the current sandbox of its pod.
@@ -161,7 +166,8 @@ pub enum Unknown {
     PodUnsure,
     /// The pod could not be decoded completely.
     PodUnclear,
-    /// The pod requests additional networks, and may not report all of their addresses.
+    /// The address may belong to an additional network of the pod, whose addresses the pod does not
+    /// have to report.
     NetworksUnreported,
 }
 
@@ -277,7 +283,7 @@ impl Verdict {
                 Unknown::PodUnsure => "it is uncertain whether its pod exists",
                 Unknown::PodUnclear => "its pod cannot be decoded completely",
                 Unknown::NetworksUnreported => {
-                    "its pod requests additional networks and may not report all of their addresses"
+                    "its pod may use it on an additional network without reporting it"
                 }
             },
         }
@@ -447,7 +453,9 @@ fn judge_pod(allocation: &Allocation, pod: PodId, evidence: &impl Evidence) -> V
     let sandbox = facts.sandbox.as_deref();
     let relation = || evidence.sandbox_relation(allocation.ip, pod, facts);
     if facts.reported {
-        let may_be_used = sandbox.is_some_and(|s| s.networks_unreported)
+        let may_be_unreported = sandbox.is_some_and(|s| s.networks_unreported)
+            || evidence.is_outside_default_network(allocation.ip, pod);
+        let may_be_used = may_be_unreported
             && !predates(allocation, facts)
             && relation() == SandboxRelation::Undetermined;
         return if may_be_used {

@@ -11,7 +11,6 @@ use crate::judge::{Evidence as _, SandboxRelation, node_of_pod};
 
 /// The parts of a handle of the form `<network>.<container id>`.
 struct HandleParts<'a> {
-    /// With the final dot.
     network: &'a str,
     container: &'a str,
 }
@@ -151,6 +150,17 @@ impl Inventory {
         (own.container != current && of_current.all(is_later)).then_some(SandboxRelation::Earlier)
     }
 
+    /// Returns the network in the handle of each allocation of `ip` to a sandbox of `pod`.
+    pub(super) fn networks_of_allocation(
+        &self,
+        ip: IpAddr,
+        pod: PodId,
+    ) -> impl Iterator<Item = &str> {
+        self.allocations_to_pod(ip, pod)
+            .filter_map(|(_, slot)| self.handle_parts(slot))
+            .map(|parts| parts.network)
+    }
+
     /// Returns the allocations of `ip` whose owner is `pod`.
     fn allocations_to_pod(
         &self,
@@ -166,7 +176,7 @@ impl Inventory {
     fn handle_parts(&self, slot: &Slot) -> Option<HandleParts<'_>> {
         let handle = self.handle_text(slot.handle()?);
         let container = container_of_handle(handle)?;
-        let network = handle.strip_suffix(container)?;
+        let network = handle.strip_suffix(container)?.strip_suffix('.')?;
         Some(HandleParts { network, container })
     }
 
@@ -191,16 +201,13 @@ impl Inventory {
         let OwnerClass::Pod(pod) = slot.class() else {
             return;
         };
-        let known = &self.pod_slots[pod.0 as usize];
-        let Known::Decoded(PodFacts {
-            sandbox: Some(sandbox),
-            ..
-        }) = &known.facts
-        else {
+        let Known::Decoded(facts) = &self.pod_slots[pod.0 as usize].facts else {
             return;
         };
-        let container = self.handle_parts(slot).map(|parts| parts.container);
-        if sandbox.networks_unreported || container == sandbox.container.as_deref() {
+        let is_annotated = facts.sandbox.as_ref().is_some_and(|sandbox| {
+            self.handle_parts(slot).map(|parts| parts.container) == sandbox.container.as_deref()
+        });
+        if facts.reported || is_annotated {
             self.mark_pod(pod);
         }
     }

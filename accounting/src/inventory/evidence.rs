@@ -6,6 +6,9 @@ use super::{Inventory, Known};
 use crate::facts::{Lookup, NodeId, PodFacts, PodId, VmId, VmiFacts};
 use crate::judge::{Evidence, SandboxRelation};
 
+/// Name of the network in the CNI configuration that Calico installs.
+const DEFAULT_NETWORK: &str = "k8s-pod-network";
+
 impl Evidence for Inventory {
     fn node(&self, node: NodeId) -> Lookup<()> {
         let Some(slot) = self.node_slots.get(node.0 as usize) else {
@@ -71,5 +74,10 @@ impl Evidence for Inventory {
     fn sandbox_relation(&self, ip: IpAddr, pod: PodId, facts: &PodFacts) -> SandboxRelation {
         self.compare_with_current_sandbox(ip, pod, facts)
             .unwrap_or(SandboxRelation::Undetermined)
+    }
+
+    fn is_outside_default_network(&self, ip: IpAddr, pod: PodId) -> bool {
+        self.networks_of_allocation(ip, pod)
+            .any(|network| network != DEFAULT_NETWORK)
     }
 }

@@ -8,6 +8,7 @@ mod permissions;
 mod planned_pools;
 mod races;
 mod replacements;
+mod secondary;
 mod stops;
 mod tunnels;
 

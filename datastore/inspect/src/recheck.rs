@@ -444,6 +444,10 @@ impl Evidence for LiveEvidence<'_> {
     fn sandbox_relation(&self, ip: IpAddr, pod: PodId, facts: &PodFacts) -> SandboxRelation {
         self.cache.sandbox_relation(ip, pod, facts)
     }
+
+    fn is_outside_default_network(&self, ip: IpAddr, pod: PodId) -> bool {
+        self.cache.is_outside_default_network(ip, pod)
+    }
 }
 
 /// Returns whether a node is absent at this moment. Without live evidence, the cache decides.

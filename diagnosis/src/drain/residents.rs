@@ -13,6 +13,7 @@ use super::pool::Edits;
 pub(super) use crate::rollout::rolls;
 
 mod search;
+mod secondary;
 
 /// The action that moves a user of the pool to another pool. The values are in the order of the
 /// steps.

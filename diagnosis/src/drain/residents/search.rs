@@ -11,6 +11,7 @@ use ipam_objects::networks::Networks;
 use ipam_objects::requests::PodGroup;
 use ipam_objects::workloads::Workload;
 
+use super::secondary::is_secondary;
 use super::{Moves, Remedy, Resident, Residents, Templates, WorkloadName, rolls};
 use crate::Forecast;
 use crate::drain::DrainInput;
@@ -418,12 +419,9 @@ impl<'a> Search<'a> {
         pod: &PodFacts,
         addresses: &BTreeSet<IpAddr>,
     ) -> Remedy {
-        let mut secondary = pod.ips.iter().skip(pod.primary.into());
-        let has_unlisted_address = pod.reported
-            && pod.sandbox.as_ref().is_some_and(|s| s.networks_unreported)
-            && addresses.iter().any(|ip| !pod.ips.contains(ip));
+        let cache = self.input.facts.cache;
         match &group.workload {
-            _ if has_unlisted_address || secondary.any(|ip| self.pool.contains(*ip)) => {
+            _ if addresses.iter().any(|ip| is_secondary(cache, pod, *ip)) => {
                 Remedy::SecondaryNetwork
             }
             _ if pod.mirror => Remedy::StaticPod,

@@ -256,7 +256,10 @@ fn every_output_shows_addresses_kept_with_their_pod_sandbox() {
                 (1, "net1.0123", of_pod("p")),
             ],
         ),
-        block("10.0.1.0/30", &[(0, &format!("net2.{id}"), of_pod("p"))]),
+        block(
+            "10.0.1.0/30",
+            &[(0, &format!("k8s-pod-network.{id}"), of_pod("p"))],
+        ),
     ];
     assert_eq!(released(&objects), ["20:15:00 10.0.0.1"]);
     let mut loaded = load(&objects);

@@ -1,4 +1,4 @@
-//! The `network-status` of Multus can prove that an address is in use, but not that it is unused.
+//! The annotations of Multus can prove that an address is in use, but not that it is unused.
 
 use ipam_accounting::{VerdictKind, judge};
 use proptest::prelude::*;
@@ -17,9 +17,11 @@ const SECONDARY: [(&str, [u32; 2]); 2] = [("side", [1, 2]), ("storage", [3, 4])]
 type Listed = Option<[bool; 2]>;
 const COMPLETE: Listed = Some([true, true]);
 
-/// A running pod that requests the networks of [`SECONDARY`].
+/// A running pod with the networks of [`SECONDARY`].
 #[derive(Debug)]
 struct MultusPod {
+    /// Whether an annotation requests these networks.
+    has_request: bool,
     /// Whether its primary address comes from Calico IPAM.
     has_calico_ipam: bool,
     /// Whether Calico's plugin has recorded the sandbox on the pod.
@@ -29,6 +31,7 @@ struct MultusPod {
 }
 
 const HEALTHY: MultusPod = MultusPod {
+    has_request: true,
     has_calico_ipam: true,
     is_annotated: true,
     lists_primary: true,
@@ -61,9 +64,11 @@ impl MultusPod {
             status.push(json!({"name": name, "ips": ips}));
         }
         let mut annotations = json!({
-            "k8s.v1.cni.cncf.io/networks": "side,storage",
             "k8s.v1.cni.cncf.io/network-status": json!(status).to_string(),
         });
+        if self.has_request {
+            annotations["k8s.v1.cni.cncf.io/networks"] = "side,storage".into();
+        }
         if self.is_annotated {
             annotations["cni.projectcalico.org/containerID"] = container(CURRENT).into();
         }
@@ -174,17 +179,38 @@ fn a_stale_allocation_is_released_only_with_proof() {
     assert_eq!(released_addresses(&unproven), [LEAK]);
 }
 
+#[test]
+fn without_a_request_a_stale_allocation_is_released_only_with_proof() {
+    let pod = MultusPod {
+        has_request: false,
+        listed: [None, None],
+        ..HEALTHY
+    };
+    for (proof, stale) in [
+        ("the primary network", ("primary", "10:09")),
+        ("the sandbox of the primary address", ("side", "10:01")),
+        ("the age of the pod", ("side", "09:00")),
+        ("the default network", ("k8s-pod-network", "10:09")),
+    ] {
+        let objects = pod.cluster(Some(stale));
+        assert_eq!(released_addresses(&objects), [LEAK, "10.0.0.9"], "{proof}");
+    }
+    let unproven = pod.cluster(Some(("side", "10:09")));
+    assert_eq!(released_addresses(&unproven), [LEAK]);
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(96))]
 
     #[test]
-    fn omissions_from_the_status_make_no_address_of_the_current_sandbox_releasable(
+    fn omissions_from_the_annotations_make_no_address_of_the_current_sandbox_releasable(
+        has_request: bool,
         has_calico_ipam: bool,
         is_annotated: bool,
         lists_primary: bool,
         listed: [Listed; 2],
     ) {
-        let pod = MultusPod { has_calico_ipam, is_annotated, lists_primary, listed };
+        let pod = MultusPod { has_request, has_calico_ipam, is_annotated, lists_primary, listed };
         let objects = pod.cluster(None);
         prop_assert_eq!(released_addresses(&objects), [LEAK]);
         prop_assert_eq!(addresses_with(VerdictKind::Leaked, &objects), [LEAK]);
