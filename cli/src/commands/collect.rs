@@ -23,11 +23,11 @@ use crate::snapshot::{ClusterClient, note_changed};
 #[command(after_long_help = "\
 The dump contains Calico's IPAM objects. For pods, nodes, namespaces and virtual machines, it \
 contains only the fields that ipamctl reads: names, node, owners, addresses, phase, whether \
-containers are running, and a few annotations. For Services and CNI configurations, it contains \
-addresses and pool names. If a pool is disabled, the dump also contains the workload annotations \
-that request pools or addresses. For pods that are waiting or stopping, it contains the Events \
-FailedCreatePodSandBox, SandboxChanged and FailedKillPod with their error messages. It contains no \
-Secrets, environment variables or commands.")]
+containers are running, whether a pod has a claim or a hostPath volume, and a few annotations. For \
+Services and CNI configurations, it contains addresses and pool names. If a pool is disabled, the \
+dump also contains the workload annotations that request pools or addresses. For pods that are \
+waiting or stopping, it contains the Events FailedCreatePodSandBox, SandboxChanged and \
+FailedKillPod with their error messages. It contains no Secrets, environment variables or commands.")]
 pub struct CollectArgs {
     /// File to write. `-` writes to standard output.
     #[arg(value_name = "FILE")]

@@ -5,6 +5,7 @@ mod host;
 mod network;
 pub mod protobuf;
 mod pruned;
+mod volumes;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -22,6 +23,7 @@ use serde::de::{IgnoredAny, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
 use self::condition::Condition;
+use self::volumes::DataVolumes;
 use crate::opt_out::{OptOut, StrayKey};
 use crate::requests::{FLOATING, NO_IPAM};
 use crate::workloads::{TEMPLATE_HASH, Workload};
@@ -125,6 +127,8 @@ struct Spec {
     node_name: Option<String>,
     #[serde(default)]
     host_network: Option<bool>,
+    #[serde(default)]
+    volumes: DataVolumes,
     #[serde(default, rename = "podCIDRs")]
     pod_cidrs: Option<Vec<String>>,
     #[serde(default, rename = "podCIDR")]
@@ -494,6 +498,11 @@ impl CoreObject {
     /// Returns whether the object is being deleted.
     pub(crate) fn is_deleted(&self) -> bool {
         (self.metadata.iter()).any(|m| m.deletion_timestamp.is_some())
+    }
+
+    /// Returns whether a pod has a `persistentVolumeClaim` or `hostPath` volume.
+    pub(crate) fn keeps_data(&self) -> bool {
+        self.spec.as_ref().is_some_and(|s| !s.volumes.is_empty())
     }
 
     /// Returns the workload that controls a pod.

@@ -10,7 +10,8 @@ use serde_json::{Map, Value};
 
 use crate::capabilities::Capabilities;
 use crate::facts::{CoreObject, NETWORKS, Teardown};
-use crate::networks::{Networks, only_addresses};
+use crate::networks::{Networks, only_addresses, secondary_addresses};
+use crate::text::address;
 use crate::workloads::{Template, Workload};
 
 /// Annotations of a pod or namespace with a list of IPv4 pools, and of IPv6 pools.
@@ -161,6 +162,8 @@ pub struct PodRequests {
     chosen_families: BTreeMap<String, [bool; 2]>,
     /// Names of pods, each followed by [`END`]. A list would take three times the memory.
     groups: BTreeMap<PodGroup, String>,
+    /// The pods that keep data in a volume, as `namespace/name`.
+    with_data: BTreeSet<String>,
     templates: BTreeSet<Template>,
     pub(crate) networks: Networks,
     has_undecodable_namespace: bool,
@@ -182,6 +185,8 @@ pub enum Requester {
         group: PodGroup,
         /// Whether it waits for an address.
         waits: bool,
+        /// Whether it has a `persistentVolumeClaim` or `hostPath` volume.
+        keeps_data: bool,
         /// Why its sandbox has to be removed, if it has to.
         teardown: Option<Teardown>,
         /// The families that the pod has got without naming its addresses.
@@ -214,6 +219,7 @@ impl Requester {
                 is_deleted: pod.is_deleted(),
             },
             waits,
+            keeps_data: pod.keeps_data(),
             teardown: Teardown::new(pod, facts),
             served: (!waits && !chooses.contains(&true)).then_some(families),
         })
@@ -310,6 +316,21 @@ pub fn controller_of_waiting<'a>(
     group.workload.as_ref()
 }
 
+/// Returns whether a pod has a `persistentVolumeClaim` or `hostPath` volume. The dumps of version
+/// 0.1.11 and earlier do not show that.
+pub fn keeps_data(requests: &PodRequests, namespace: &str, pod: &str) -> bool {
+    requests.with_data.contains(&format!("{namespace}/{pod}"))
+}
+
+/// Returns the addresses that annotations request, on any network and with or without IPAM.
+pub fn fixed_addresses(annotations: &RequestAnnotations) -> impl Iterator<Item = IpAddr> {
+    [ADDRESSES, NO_IPAM, FLOATING]
+        .into_iter()
+        .flat_map(|key| annotations.list(key))
+        .filter_map(|entry| address(&entry))
+        .chain(secondary_addresses(annotations))
+}
+
 /// Records that the annotations of a namespace are unknown.
 pub fn add_undecodable_namespace(requests: &mut PodRequests) {
     requests.has_undecodable_namespace = true;
@@ -350,9 +371,13 @@ pub fn add_requester(requests: &mut PodRequests, namespace: &str, name: &str, ob
         Requester::Pod {
             group,
             waits,
+            keeps_data,
             teardown,
             served,
         } => {
+            if keeps_data {
+                requests.with_data.insert(format!("{namespace}/{name}"));
+            }
             if waits {
                 requests
                     .waiting

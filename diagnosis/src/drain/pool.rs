@@ -9,9 +9,7 @@ use ipam_accounting::set::overlap;
 use ipam_inspect::named_pools::cidrs_of_pools;
 use ipam_inspect::tunnel_pools;
 use ipam_objects::capabilities::closes_deleting_pools;
-use ipam_objects::networks::secondary_addresses;
-use ipam_objects::requests::{ADDRESSES, FLOATING, NO_IPAM, POOLS, PodRequest, RequestAnnotations};
-use ipam_objects::text::address;
+use ipam_objects::requests::{POOLS, PodRequest, RequestAnnotations, fixed_addresses};
 use ipam_objects::wire::stored_spec;
 use ipnet::IpNet;
 use serde_json::Value;
@@ -111,10 +109,7 @@ impl Drained {
 
     /// Returns whether annotations request a certain address of the pool.
     pub(super) fn has_fixed(&self, annotations: &RequestAnnotations) -> bool {
-        let entries = [ADDRESSES, NO_IPAM, FLOATING].map(|key| annotations.list(key));
-        let ips = entries.iter().flatten().filter_map(|entry| address(entry));
-        let mut ips = ips.chain(secondary_addresses(annotations));
-        ips.any(|ip| self.contains(ip))
+        fixed_addresses(annotations).any(|ip| self.contains(ip))
     }
 
     /// Returns the changes after which annotations no longer name the pool. A list that names a

@@ -21,7 +21,11 @@ const NUMBERS: &str = "
     metadata: creationTimestamp=8 deletionTimestamp=9 labels=11 annotations=12 ownerReferences=13
     ownerReferences: kind=1 name=3 apiVersion=5 controller=6
     spec: containers=2 nodeName=10 hostNetwork=11 hostPID=12 podCIDR=1 providerID=3 podCIDRs=7
-    spec: taints=5
+    spec: taints=5 volumes=1
+    volumes: name=1
+    volumeSource: hostPath=1 emptyDir=2 persistentVolumeClaim=10
+    hostPath: path=1
+    persistentVolumeClaim: claimName=1
     taints: key=1 value=2 effect=3
     containers: name=1 image=2
     PodStatus: phase=1 conditions=2 hostIP=5 podIP=6 containerStatuses=8 podIPs=12
@@ -105,6 +109,13 @@ fn encoded_field(name: &str, number: u64, value: &Value) -> Vec<u8> {
             })
             .flat_map(|entry| field(number, &entry.concat()))
             .collect(),
+        // JSON has the fields of a volume's source in the volume itself.
+        Value::Object(map) if name == "volumes" => {
+            let mut source = map.clone();
+            let own: Value = source.remove_entry("name").into_iter().collect();
+            let source = field(2, &encoded("volumeSource", &source.into()));
+            field(number, &[encoded(name, &own), source].concat())
+        }
         Value::Object(_) => field(number, &encoded(name, value)),
         other => integer(number, other.as_u64().unwrap_or((*other == true).into())),
     }
@@ -153,7 +164,10 @@ fn examples() -> [(Schema, &'static str, Value); 2] {
         {"state": ended}]);
     let pod = json!({"metadata": metadata,
         "spec": {"containers": [{"name": "f", "image": "TEXT"}], "nodeName": "n",
-            "hostNetwork": true, "hostPID": true},
+            "hostNetwork": true, "hostPID": true, "volumes": [
+                {"name": "h", "hostPath": {"path": "TEXT"}},
+                {"name": "i", "persistentVolumeClaim": {"claimName": "j"}},
+                {"name": "k", "emptyDir": {}}]},
         "status": {"phase": "Pending", "hostIP": "192.0.2.1", "podIP": "10.0.0.1",
             "podIPs": [{"ip": "10.0.0.1"}, {"ip": "fd00::1"}], "containerStatuses": containers,
             "initContainerStatuses": [containers[1], containers[0]],

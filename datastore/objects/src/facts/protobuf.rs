@@ -12,6 +12,8 @@ use chrono::{DateTime, SecondsFormat};
 use prost::Message;
 use serde::{Serialize, Serializer};
 
+use super::volumes::DataVolumes;
+
 /// The fields of a pod that are read.
 #[derive(Message, Serialize)]
 pub struct Pod {
@@ -120,6 +122,44 @@ struct PodSpec {
     #[prost(bool, tag = "11")]
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     host_network: bool,
+    #[prost(message, required, tag = "1")]
+    #[serde(skip_serializing_if = "Volumes::is_empty")]
+    volumes: Volumes,
+}
+
+/// All volumes of a pod. The field is repeated, but protobuf merges the occurrences of a field that
+/// is declared as singular, which saves the memory for a list.
+#[derive(Message)]
+struct Volumes {
+    #[prost(message, required, tag = "2")]
+    sources: VolumeSources,
+}
+
+#[derive(Message)]
+struct VolumeSources {
+    #[prost(message, optional, tag = "1")]
+    host_path: Option<Present>,
+    #[prost(message, optional, tag = "10")]
+    persistent_volume_claim: Option<Present>,
+}
+
+impl Volumes {
+    fn with_data(&self) -> DataVolumes {
+        DataVolumes {
+            has_host_path: self.sources.host_path.is_some(),
+            has_claim: self.sources.persistent_volume_claim.is_some(),
+        }
+    }
+
+    fn is_empty(&self) -> bool {
+        self.with_data().is_empty()
+    }
+}
+
+impl Serialize for Volumes {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        self.with_data().serialize(to)
+    }
 }
 
 #[derive(Message, Serialize)]
@@ -167,7 +207,7 @@ struct ContainerStatus {
 struct ContainerState {
     #[prost(message, optional, tag = "2")]
     #[serde(skip_serializing_if = "Option::is_none")]
-    running: Option<Running>,
+    running: Option<Present>,
     #[prost(message, optional, tag = "3")]
     #[serde(skip_serializing_if = "Option::is_none")]
     terminated: Option<Terminated>,
@@ -192,8 +232,9 @@ struct Terminated {
     finished_at: Time,
 }
 
+/// A message of which only the presence is read.
 #[derive(Message, Serialize)]
-struct Running {}
+struct Present {}
 
 #[derive(Message, Serialize)]
 struct NodeSpec {

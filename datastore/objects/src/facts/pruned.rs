@@ -1,9 +1,11 @@
 //! Pods, nodes, VMs and VM instances, reduced to the fields from which facts are extracted.
 
+use serde::Deserialize as _;
 use serde_json::{Map, Value, json};
 
 use super::host::{INTERNAL, OWN_ADDRESSES, READY, SHUT_DOWN, WIREGUARD};
 use super::network::SANDBOX_READY;
+use super::volumes::DataVolumes;
 use super::{
     AWS_IPS, CONTAINER_ID, FLOATING, MIGRATION, MIRROR, NETWORK_STATUS, NETWORKS, NETWORKS_STATUS,
     NODE_LABELS, POD_IP, POD_IPS, SOURCES, TUNNELS,
@@ -57,7 +59,7 @@ fn selected_fields(object: &Value, fields: &[&str]) -> Map<String, Value> {
 }
 
 /// Returns an object with only the fields that this crate reads. In particular, the result contains
-/// no environment variables, commands or volumes.
+/// no environment variables or commands, and no names or paths of volumes.
 pub fn pruned(object: &Value) -> Value {
     let mut out = selected_fields(object, &["apiVersion", "kind"]);
     out.insert("metadata".into(), pruned_metadata(object).into());
@@ -114,7 +116,12 @@ fn pruned_metadata(object: &Value) -> Map<String, Value> {
 }
 
 fn add_pod_fields(object: &Value, out: &mut Map<String, Value>) {
-    let spec = selected_fields(&object["spec"], &["nodeName", "hostNetwork"]);
+    let mut spec = selected_fields(&object["spec"], &["nodeName", "hostNetwork"]);
+    if let Ok(volumes) = DataVolumes::deserialize(&object["spec"]["volumes"])
+        && !volumes.is_empty()
+    {
+        spec.insert("volumes".into(), json!(volumes));
+    }
     let mut status = selected_fields(&object["status"], &["phase", "podIP", "podIPs"]);
     for field in [
         "containerStatuses",
@@ -185,8 +192,6 @@ fn container_state(container: &Value) -> Value {
 
 #[cfg(test)]
 mod tests {
-    use serde::Deserialize as _;
-
     use super::*;
     use crate::facts::{CoreObject, PodNetwork};
 

@@ -16,6 +16,7 @@ impl From<Pod> for CoreObject {
         let spec = facts::Spec {
             node_name: optional(pod.spec.node_name),
             host_network: optional(pod.spec.host_network),
+            volumes: pod.spec.volumes.with_data(),
             ..facts::Spec::default()
         };
         let status = facts::Status {
