@@ -152,7 +152,8 @@ mod pods {
     pub(super) const NO_CONTROLLER: RemedyText = RemedyText {
         name: "no-controller",
         instruction: "Save the manifests of these pods, then delete and recreate the pods one at \
-                      a time. They have no controller that would recreate them",
+                      a time. They have no controller that would recreate them (see \
+                      docs/runbooks.md#restarting-pods)",
     };
 
     pub(super) const UNKNOWN_CONTROLLER: RemedyText = RemedyText {

@@ -39,6 +39,13 @@ fn steps_that_replace_pods_warn_of_disruption_budgets() {
 }
 
 #[test]
+fn the_step_for_pods_without_a_controller_links_the_runbook() {
+    let bare = drained().resident();
+    is_kept_by(&bare, "no-controller Pod/x", &[]);
+    printed_plan(&plan(&bare)).mentions(&["#restarting-pods"]);
+}
+
+#[test]
 fn the_table_names_the_pods_that_another_pod_controls() {
     let of_driver = controlled_by("v1", "Pod", "driver");
     shown(&of_driver)
