@@ -8,6 +8,7 @@ pub(crate) mod changes;
 pub mod cluster_names;
 pub mod conditions;
 pub mod counters;
+pub(crate) mod current_findings;
 mod decisions;
 pub mod departed;
 pub mod dependencies;

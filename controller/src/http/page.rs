@@ -32,6 +32,7 @@ pub use self::table::PageQuery;
 pub use self::table::explain;
 use self::table::{Column, link, part, table};
 use crate::execute::event::ActionEvent;
+use crate::observe::current_findings::current_findings;
 use crate::observe::diagnosis::{Known, Outlook};
 use crate::observe::snapshot::StateSnapshot;
 use crate::observe::status::PassSummary;
@@ -225,9 +226,7 @@ fn findings(state: &StateSnapshot<'_>, query: &PageQuery, report: &PassSummary) 
     let facts = known.facts();
     let remedies = Remedies::new(&facts);
     let target = report.cluster.target();
-    let mut rows: Vec<FindingRow> = state
-        .index_repair
-        .findings()
+    let mut rows: Vec<FindingRow> = current_findings(state)
         .map(|f| FindingRow {
             severity: f.kind.severity(),
             kind: f.kind.name(),

@@ -7,7 +7,6 @@ use ipam::Row;
 use ipam::audit::{AnyFinding, AnyFindingKind, FindingKind, IpamScope, ObjectName};
 use ipam::capacity::Capacity;
 use ipam::model::{Config, PoolKind};
-use ipam_accounting::Inventory;
 use ipam_accounting::inventory::Trust;
 use ipam_diagnosis::{
     Area, Breaker, Condition, Diagnosis, Facts, Fate, Forecast, Gap, Health, Lock,
@@ -17,13 +16,13 @@ use ipam_inspect::adoption::Reviewed;
 use ipam_inspect::client::{config_in_force, has_cooldown};
 use ipam_objects::ApiGroup;
 
+use crate::observe::current_findings::current_findings;
 use crate::observe::leak_ages::leak_ages;
 use crate::observe::snapshot::StateSnapshot;
 use crate::observe::status::PassSummary;
 use crate::state::brake::BrakeState;
 use crate::state::opt_outs::ActiveOptOuts;
 use crate::state::policy::Mode;
-use crate::state::strangers::is_allocated;
 use crate::state::view::{Gate, NotReady, View};
 
 /// The state of the operator, and what [`Facts`] borrows beside it.
@@ -188,14 +187,12 @@ fn findings(state: &StateSnapshot<'_>) -> Option<Vec<AnyFinding>> {
     let audit = state.index_repair;
     let cache = &state.view.cache;
     let kind = AnyFindingKind::Basic(FindingKind::UsedUnallocated);
-    let mut all: Vec<_> = audit
-        .findings()
-        .filter(|f| f.kind != kind || is_still_unallocated(f, cache))
-        .cloned()
-        .collect();
+    let mut all: Vec<_> = current_findings(state).cloned().collect();
     // An address may have changed hands since the last review.
     state.view.strangers.keep_conflicts(&mut all, cache);
-    let audited = BTreeSet::from_iter(audit.findings().map(|f| (f.kind, &f.object)));
+    let audited: BTreeSet<_> = current_findings(state)
+        .map(|f| (f.kind, &f.object))
+        .collect();
     for case in state.view.unallocated.confirmed() {
         let object = ObjectName::of_address(case.ip);
         if !audited.contains(&(kind, &object)) {
@@ -204,20 +201,6 @@ fn findings(state: &StateSnapshot<'_>) -> Option<Vec<AnyFinding>> {
         }
     }
     (audit.at.is_some() || !all.is_empty()).then_some(all)
-}
-
-/// Returns whether a user that a finding names still lacks an allocation. An outdated finding would
-/// hide a conflict at its address, or blame a later pod that is just ending.
-fn is_still_unallocated(finding: &AnyFinding, cache: &Inventory) -> bool {
-    let Ok(ip) = finding.object.name.parse() else {
-        return true;
-    };
-    let has_pod = finding
-        .pods
-        .iter()
-        .filter_map(|(namespace, name)| cache.pod_id(namespace, name))
-        .any(|named| cache.reporters(ip).any(|pod| pod == named));
-    !is_allocated(cache, ip) && (has_pod || !cache.node_reporters(ip).is_empty())
 }
 
 fn lock(view: &View) -> Lock {

@@ -8,6 +8,7 @@ use maud::{Markup, html};
 use super::rows::{BlockView, describe, span};
 use super::table::PageQuery;
 use super::{SQUARES, events, parts};
+use crate::observe::current_findings::current_findings;
 use crate::observe::diagnosis::Outlook;
 use crate::observe::snapshot::StateSnapshot;
 use crate::observe::status::PassSummary;
@@ -88,10 +89,11 @@ fn releases_tile(state: &StateSnapshot<'_>, outlook: Outlook) -> Markup {
 fn findings_tile(state: &StateSnapshot<'_>) -> Markup {
     let audit = state.index_repair;
     let count = |severity| {
-        let findings = audit.findings();
-        findings.filter(|f| f.kind.severity() == severity).count()
+        current_findings(state)
+            .filter(|f| f.kind.severity() == severity)
+            .count()
     };
-    let all = audit.findings().count();
+    let all = current_findings(state).count();
     let errors = count(Severity::Error);
     let link = |text: &str| html! { span { a href="/findings" { (text) } } };
     html! {
