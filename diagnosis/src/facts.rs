@@ -20,6 +20,7 @@ use ipam_inspect::release_rules::ReleaseRules;
 use ipam_objects::ApiGroup;
 use ipam_objects::capabilities::Capabilities;
 use ipam_objects::networks::{CalicoConfig, NetworkConfig, networks_in_files};
+use ipam_objects::requests::PodGroup;
 use ipam_objects::update::ControllerSettings;
 use ipnet::IpNet;
 
@@ -240,4 +241,16 @@ pub struct Requests<'a> {
     pub events: Option<&'a PodEvents>,
     /// The time of a dump, if its waiting pods are judged as of that time.
     pub collected_at: Option<Time>,
+}
+
+impl<'a> Requests<'a> {
+    /// Returns each pod that has or needs a sandbox, with its group.
+    pub(crate) fn pod_groups(
+        self,
+        cache: &Inventory,
+    ) -> impl Iterator<Item = (PodId, &'a PodGroup)> {
+        self.dump.requests.groups().flat_map(move |(group, names)| {
+            names.filter_map(move |name| Some((cache.pod_id(&group.namespace, name)?, group)))
+        })
+    }
 }

@@ -6,13 +6,15 @@
 //!   successor on the same node has room. Otherwise, the steps for that come first.
 //! * No pod or tunnel gives up its address while a reservation may crash Calico.
 //! * A step ends one pod, or rolls out one workload. Another diagnosis follows a single pod.
+//! * No Deployment or StatefulSet is rolled out whose pods keep data.
 //! * No pod is ended whose successor may use a VXLAN pool on a node without a pool for its tunnel.
 //! * No pod is ended whose address somebody else uses, if IPAM could then assign the address.
 //!
 //! No pod is deleted while another pod of its workload is waiting for an address, or while an Event
-//! shows that IPAM refuses a pod that should get one. Job pods and pods without a controller come
-//! last. A workload with one replica is rolled out only if it is a Deployment, because other
-//! workloads stop the pod before they start its replacement. Update strategies are not read.
+//! shows that IPAM refuses a pod that should get one. Job pods, pods without a controller and pods
+//! that keep data come last. A workload with one replica is rolled out only if it is a Deployment,
+//! because other workloads stop the pod before they start its replacement. Update strategies are
+//! not read.
 
 mod successors;
 
@@ -44,6 +46,17 @@ pub(crate) struct Restart<'r> {
     pub tunnels: Vec<(NodeId, IpAddr)>,
     /// The steps for these tunnels.
     pub tunnel_steps: Vec<Step>,
+    /// The step that takes the place of the commands for the pods, behind the same guards.
+    pub manual_step: Option<Step>,
+}
+
+/// Returns the condition for deleting a pod that keeps data.
+fn healthy_system() -> String {
+    format!(
+        "the pod's storage system or database is healthy. The pod keeps data, and the deletion \
+         bypasses disruption budgets (see {})",
+        runbooks::RESTART
+    )
 }
 
 /// Plans restarts in one cluster.
@@ -113,13 +126,14 @@ impl<'a> Restarts<'a> {
         }
         let mut pods = restart.pods.clone();
         // A person may refuse to end these, which must not hold up the others.
-        let loses_work = |pod| {
+        let is_costly = |pod| {
             successors.is_bare(pod)
+                || successors.keeps_data(pod)
                 || successors
                     .workload(pod)
                     .is_some_and(|(_, owner)| owner.is("batch", "Job"))
         };
-        pods.sort_by_key(|pod| (loses_work(*pod), self.facts.cache.pod_text(*pod)));
+        pods.sort_by_cached_key(|pod| (is_costly(*pod), self.facts.cache.pod_text(*pod)));
         pods.dedup();
         let mut obstacles = Vec::new();
         pods.retain(|&pod| {
@@ -180,6 +194,13 @@ impl<'a> Restarts<'a> {
                 .chain(self.condition.as_deref())
                 .fold(step, Step::after_checking)
         };
+        if let Some(step) = &restart.manual_step {
+            let mut step = checked(step.clone());
+            if pods.iter().any(|pod| successors.keeps_data(*pod)) {
+                step = step.after_checking(healthy_system());
+            }
+            return (vec![step], 0);
+        }
         let mut affected = BTreeMap::<_, usize>::new();
         for workload in pods.iter().filter_map(|pod| successors.workload(*pod)) {
             *affected.entry(workload).or_default() += 1;
@@ -191,7 +212,9 @@ impl<'a> Restarts<'a> {
             let avoids_downtime = replicas.len() == 1 && workload.is("apps", "Deployment");
             let is_worth_it = count > 1 || avoids_downtime;
             let can_roll = |pod: &PodId| successors.can_roll(*pod, taken + replicas.len());
-            if rollout::rolls(workload)
+            if successors
+                .data_workloads
+                .permit_rollout(namespace, workload)
                 && is_worth_it
                 && rolled.len() < MAX_COMMANDS
                 && replicas.iter().all(can_roll)
@@ -226,7 +249,7 @@ impl<'a> Restarts<'a> {
             format!("restart pod {namespace}/{name}")
         };
         let step = Step::run(text, changes::delete_pod(namespace, name));
-        let step = step.after_checking(match successors.workload(pod) {
+        let mut step = step.after_checking(match successors.workload(pod) {
             Some((_, owner)) => format!(
                 "{} {} can tolerate losing the pod temporarily",
                 owner.kind, owner.name
@@ -236,6 +259,9 @@ impl<'a> Restarts<'a> {
             }
             None => "a controller will replace the pod".into(),
         });
+        if successors.keeps_data(pod) {
+            step = step.after_checking(healthy_system());
+        }
         match successors.other_ipam(pod) {
             Some(other) => step.after_checking(format!("{} has a free address", other.name())),
             None => step,

@@ -1,5 +1,8 @@
 //! The rollout of a workload, which is the only way in which a step ends several pods.
 
+use std::collections::BTreeSet;
+
+use ipam_objects::requests::{PodRequests, keeps_data};
 use ipam_objects::workloads::Workload;
 
 use crate::{Step, changes};
@@ -8,6 +11,36 @@ use crate::{Step, changes};
 pub(crate) fn rolls(workload: &Workload) -> bool {
     let kinds = ["Deployment", "StatefulSet", "DaemonSet"];
     kinds.into_iter().any(|kind| workload.is("apps", kind))
+}
+
+/// The Deployments and StatefulSets that have a pod which keeps data.
+///
+/// No command may roll them out. A rollout waits only until a pod is ready, and so can stop one
+/// member of a storage system or database while another is down or still recovering.
+pub(crate) struct DataWorkloads<'a>(BTreeSet<(&'a str, &'a Workload)>);
+
+impl<'a> DataWorkloads<'a> {
+    pub(crate) fn new(requests: &'a PodRequests) -> Self {
+        let mut all = BTreeSet::new();
+        for (group, mut pods) in requests.groups() {
+            if let Some(workload) = &group.workload
+                && (workload.is("apps", "Deployment") || workload.is("apps", "StatefulSet"))
+                && pods.any(|pod| keeps_data(requests, &group.namespace, pod))
+            {
+                all.insert((group.namespace.as_str(), workload));
+            }
+        }
+        Self(all)
+    }
+
+    pub(crate) fn contains(&self, namespace: &str, workload: &Workload) -> bool {
+        self.0.contains(&(namespace, workload))
+    }
+
+    /// Returns whether a command may roll out a workload.
+    pub(crate) fn permit_rollout(&self, namespace: &str, workload: &Workload) -> bool {
+        rolls(workload) && !self.contains(namespace, workload)
+    }
 }
 
 /// What a person must know first. Neither strategies nor disruption budgets are read.

@@ -10,6 +10,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::pool::Edits;
+use crate::rollout::DataWorkloads;
 pub(super) use crate::rollout::rolls;
 
 mod search;
@@ -41,7 +42,8 @@ pub enum Remedy {
     TemplateAnnotation,
     /// A rolling restart moves the pods.
     Restart,
-    /// The controller has no known rolling restart, so the pods must be replaced as it requires.
+    /// The pods keep data, or their controller has no known rolling restart. They must be replaced
+    /// one at a time, as the application requires.
     DeletePods,
     /// The pods stop when their Job finishes.
     Job,
@@ -74,6 +76,14 @@ impl Remedy {
     /// replace the pods.
     pub(super) fn forbids_restart(self) -> bool {
         (Self::FixedAddress..=Self::SecondaryNetwork).contains(&self)
+    }
+
+    /// Returns whether the step tells the user to replace the pods of a workload, without a command.
+    pub(super) fn is_replacement_by_hand(self) -> bool {
+        matches!(
+            self,
+            Self::PodAnnotation | Self::SecondaryNetwork | Self::DeletePods
+        )
     }
 
     /// Returns whether the remedy ends pods, and relies on new ones to start.
@@ -167,4 +177,5 @@ pub(super) struct Residents<'a> {
     pub moves: Moves<'a>,
     /// Workloads whose rollout would wait for pods on nodes that are not ready, with these nodes.
     pub stalled: BTreeMap<WorkloadName<'a>, BTreeSet<&'a str>>,
+    pub data_workloads: DataWorkloads<'a>,
 }

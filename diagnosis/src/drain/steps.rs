@@ -2,6 +2,7 @@
 //! disable it, prove that a new pod starts, move what is in it, and delete it.
 
 mod closing;
+mod data;
 mod deletion;
 mod destination;
 mod guard;
@@ -180,6 +181,7 @@ impl<'a> Plan<'a> {
     /// Returns the steps that disable the pool or replace pods, which need new pods to start.
     fn close_and_move(&self) -> Vec<Stage> {
         let templates = self.remedy_step(Remedy::TemplateAnnotation);
+        let manual_edits = self.edit_templates_with_data();
         let mut steps = Vec::new();
         if self.pool.is_closed {
             let mut residents = self.residents.all.iter();
@@ -187,6 +189,13 @@ impl<'a> Plan<'a> {
                 steps.extend(self.prove_that_pods_start());
             }
             steps.extend(templates);
+            steps.extend(manual_edits);
+        } else if manual_edits.is_some() {
+            // The pool must stay enabled for as long as a template requests it.
+            steps.extend(templates);
+            steps.extend(manual_edits);
+            steps.extend(self.stalled_workloads());
+            return steps;
         } else {
             steps.extend(templates);
             steps.extend(self.warn_of_unseen_configurations());

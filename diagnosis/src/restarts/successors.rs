@@ -10,7 +10,7 @@ use ipam::pools::{Family, Use, enabled, pool_for};
 use ipam_accounting::facts::{NodeId, OwnerClass, PodId};
 use ipam_inspect::named_pools::cidrs_of_pools;
 use ipam_objects::capabilities::checks_use_of_fixed_addresses;
-use ipam_objects::requests::{PodGroup, PodRequest};
+use ipam_objects::requests::{PodGroup, PodRequest, keeps_data};
 use ipam_objects::workloads::Workload;
 
 use crate::cut_off::nodes_without_tunnel;
@@ -20,6 +20,7 @@ use crate::naming::Naming;
 use crate::need::{Need, Tight, TunnelNeeds, index_of, relevant_labels, usual_families};
 use crate::pending::waiting_pods;
 use crate::placement::{Host, Placement, Shortfall};
+use crate::rollout::DataWorkloads;
 use crate::trial::Trial;
 use crate::{Affected, Command, Facts, Requests, Step, runbooks};
 
@@ -119,6 +120,7 @@ pub(crate) struct Successors<'a> {
     groups: BTreeMap<PodId, &'a PodGroup>,
     replicas: BTreeMap<Owner<'a>, Vec<PodId>>,
     waiting: BTreeMap<Owner<'a>, Vec<PodId>>,
+    pub(super) data_workloads: DataWorkloads<'a>,
     /// The addresses of nodes and Services that a pod would get if they were free.
     external: BTreeSet<IpAddr>,
     tunnels: TunnelNeeds,
@@ -136,12 +138,10 @@ impl<'a> Successors<'a> {
     pub(crate) fn new(facts: &Facts<'a>, requests: Requests<'a>, trial: Trial<'a>) -> Self {
         let mut groups = BTreeMap::new();
         let mut replicas = BTreeMap::<_, Vec<_>>::new();
-        for (group, names) in requests.dump.requests.groups() {
-            for pod in names.filter_map(|name| facts.cache.pod_id(&group.namespace, name)) {
-                groups.insert(pod, group);
-                if let Some(owner) = owner_of(group) {
-                    replicas.entry(owner).or_default().push(pod);
-                }
+        for (pod, group) in requests.pod_groups(facts.cache) {
+            groups.insert(pod, group);
+            if let Some(owner) = owner_of(group) {
+                replicas.entry(owner).or_default().push(pod);
             }
         }
         let tunnels = TunnelNeeds::new(facts.pools);
@@ -153,6 +153,7 @@ impl<'a> Successors<'a> {
             groups,
             replicas,
             waiting: BTreeMap::new(),
+            data_workloads: DataWorkloads::new(&requests.dump.requests),
             external: trial.unreserved_external_addresses(copy.pool_rows()),
             without_tunnel: nodes_without_tunnel(facts, copy.pool_rows(), &tunnels.modes),
             survey: copy.survey(trial.now()).into(),
@@ -182,6 +183,15 @@ impl<'a> Successors<'a> {
         self.replicas
             .get(&(namespace, workload))
             .map_or(&[], Vec::as_slice)
+    }
+
+    /// Returns whether a pod keeps data, or belongs to a workload that does.
+    pub(super) fn keeps_data(&self, pod: PodId) -> bool {
+        let (namespace, name) = self.facts.cache.pod_name(pod);
+        keeps_data(&self.requests.dump.requests, namespace, name)
+            || self
+                .workload(pod)
+                .is_some_and(|(_, workload)| self.data_workloads.contains(namespace, workload))
     }
 
     pub(super) fn other_ipam(&self, pod: PodId) -> Option<OtherIpam> {

@@ -17,6 +17,7 @@ use crate::Forecast;
 use crate::drain::DrainInput;
 use crate::drain::pool::{Drained, Edits};
 use crate::machines::{INSTANCE, VmPod};
+use crate::rollout::DataWorkloads;
 
 /// What tells residents with the same remedy apart. They are listed in the order of the fields.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -76,6 +77,7 @@ struct Search<'a> {
     moves: Moves<'a>,
     forecast: &'a Forecast<'a>,
     stalled: BTreeMap<WorkloadName<'a>, BTreeSet<&'a str>>,
+    data_workloads: DataWorkloads<'a>,
 }
 
 fn machines_by_launcher<'a>(input: &DrainInput<'a>) -> BTreeMap<NamespacedName<'a>, &'a str> {
@@ -110,6 +112,7 @@ impl<'a> Residents<'a> {
             moves: Moves::default(),
             forecast,
             stalled: BTreeMap::new(),
+            data_workloads: DataWorkloads::new(&input.dump.requests),
         };
         let blocks = input.facts.cache.blocks().map(|(_, block)| block);
         for block in blocks.filter(|block| overlap(block.cidr, pool.cidr)) {
@@ -144,6 +147,7 @@ impl<'a> Residents<'a> {
             addresses,
             moves: search.moves,
             stalled: search.stalled,
+            data_workloads: search.data_workloads,
         }
     }
 }
@@ -429,7 +433,13 @@ impl<'a> Search<'a> {
             None => Remedy::UnknownController,
             Some(workload) if workload.name.is_empty() => Remedy::UnknownController,
             Some(workload) if workload.is("batch", "Job") => Remedy::Job,
-            Some(workload) if rolls(workload) => Remedy::Restart,
+            Some(workload)
+                if self
+                    .data_workloads
+                    .permit_rollout(&group.namespace, workload) =>
+            {
+                Remedy::Restart
+            }
             Some(_) => Remedy::DeletePods,
         }
     }

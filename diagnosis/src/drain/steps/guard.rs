@@ -71,10 +71,14 @@ impl Plan<'_> {
                 found.insert(pod, successors.harm(pod));
                 replaced.extend(resident.remedy.replaces_pods().then_some(pod));
             }
-            if matches!(
+            // The runbook leaves it to the user to roll out a workload that keeps data.
+            let may_roll_out = matches!(
                 resident.remedy,
                 Remedy::TemplateAnnotation | Remedy::Restart
-            ) && let Some(name) = resident.workload_name().filter(|name| !held.contains(name))
+            ) || resident.remedy == Remedy::DeletePods
+                && self.keeps_data(resident);
+            if may_roll_out
+                && let Some(name) = resident.workload_name().filter(|name| !held.contains(name))
             {
                 for &pod in successors.replicas(name.namespace, name.workload) {
                     found

@@ -6,13 +6,18 @@ use ipam_objects::networks::CONFIG_MAP;
 use ipam_objects::text::escape_json;
 use serde_json::{Value, json};
 
-use super::super::residents::{Remedy, Resident, WorkloadName, rolls};
+use super::super::residents::{Remedy, Resident, WorkloadName};
+use super::data::names_of;
 use super::{Plan, Stage, step};
 use crate::cut_off::condition_of_replacement;
 use crate::{Command, Step, changes, runbooks};
 
 /// Maximum number of addresses in one command.
 const ADDRESSES_PER_COMMAND: usize = 500;
+
+/// What follows an edit that removes an annotation.
+pub(super) const WITHOUT_ANNOTATION: &str = " Without the annotation, pods can get an address from \
+    any pool. To request a specific pool instead, use --to.";
 
 impl Resident {
     pub(super) fn workload_name(&self) -> Option<WorkloadName<'_>> {
@@ -26,7 +31,7 @@ impl Resident {
         self.kind == CONFIG_MAP
     }
 
-    fn loses_an_annotation(&self) -> bool {
+    pub(super) fn loses_an_annotation(&self) -> bool {
         self.edits.iter().any(|(_, value)| value.is_none())
     }
 }
@@ -53,7 +58,9 @@ impl<'a> Plan<'a> {
     }
 
     fn can_roll_out(&self, name: WorkloadName<'a>) -> bool {
-        rolls(name.workload) && !self.residents.stalled.contains_key(&name)
+        let data_workloads = &self.residents.data_workloads;
+        data_workloads.permit_rollout(name.namespace, name.workload)
+            && !self.residents.stalled.contains_key(&name)
     }
 
     fn edit_configurations(&self) -> Vec<Command> {
@@ -82,6 +89,9 @@ impl<'a> Plan<'a> {
     fn patch_templates(&self) -> Vec<Command> {
         let mut commands = Vec::new();
         for (resident, name) in self.replaceable(Remedy::TemplateAnnotation) {
+            if self.keeps_data(resident) {
+                continue;
+            }
             let edits = resident.edits.iter();
             let edits = Value::from_iter(edits.map(|(key, value)| (*key, json!(value))));
             commands.push(changes::name_pools_in_template(
@@ -171,6 +181,14 @@ impl<'a> Plan<'a> {
         Some(Stage::from_steps("", &steps, ""))
     }
 
+    /// Returns the sentence with the condition for replacing any pod of this cluster, if it has one.
+    pub(super) fn check_before_replacement(&self) -> Option<String> {
+        let condition = condition_of_replacement(&self.input.facts)?;
+        Some(format!(
+            " Before you replace a pod, make sure that {condition}."
+        ))
+    }
+
     /// Returns the step for a remedy, if anything needs it.
     pub(super) fn remedy_step(&self, remedy: Remedy) -> Option<Stage> {
         if remedy == Remedy::Leaked {
@@ -179,7 +197,10 @@ impl<'a> Plan<'a> {
         let commands = self.remedy_commands(remedy);
         // Without a command, the step would advise a restart or an edit that has to wait.
         let needs_command = matches!(remedy, Remedy::Restart | Remedy::CniConfiguration);
-        let is_manual = !needs_command && self.residents_with(remedy).next().is_some();
+        let (left_out, residents) = self.split_by_step(remedy);
+        // This step begins with an edit that is needed even if no pod may be replaced.
+        let has_other_use = remedy == Remedy::SecondaryNetwork && !left_out.is_empty();
+        let is_manual = !needs_command && (!residents.is_empty() || has_other_use);
         if commands.is_empty() && !is_manual {
             return None;
         }
@@ -193,27 +214,27 @@ impl<'a> Plan<'a> {
             remedy,
             Remedy::NamespaceAnnotation | Remedy::TemplateAnnotation
         );
-        if is_edit
-            && self
-                .residents_with(remedy)
-                .any(Resident::loses_an_annotation)
-        {
-            description += " Without the annotation, pods can get an address from any pool. To \
-                request a specific pool instead, use --to.";
+        if is_edit && residents.iter().any(|r| r.loses_an_annotation()) {
+            description += WITHOUT_ANNOTATION;
         }
         if matches!(remedy, Remedy::Restart | Remedy::TemplateAnnotation) {
             description += &format!(" First make sure that {}.", crate::rollout::STRATEGY);
-            let mut workloads = self.residents_with(remedy).flat_map(|r| &r.workload);
+            let mut workloads = residents.iter().flat_map(|r| &r.workload);
             if workloads.any(|workload| workload.is("apps", "StatefulSet")) {
                 description += " Also make sure that each StatefulSet can tolerate losing one \
                     pod, because a StatefulSet stops each pod before it starts the replacement.";
             }
             description += &format!(" Stop if a rollout fails (see {}).", runbooks::RESTART);
         }
-        if remedy.replaces_pods()
-            && let Some(condition) = condition_of_replacement(&self.input.facts)
-        {
-            description += &format!(" Before you replace a pod, make sure that {condition}.");
+        if remedy.is_replacement_by_hand() && residents.iter().any(|r| self.keeps_data(r)) {
+            description += " If a pod keeps data, replace it only while its storage system or \
+                database is healthy.";
+        }
+        if remedy != Remedy::TemplateAnnotation && !left_out.is_empty() {
+            description += &format!(" Do not replace the pods of {} yet.", names_of(&left_out));
+        }
+        if remedy.replaces_pods() {
+            description.extend(self.check_before_replacement());
         }
         if remedy == Remedy::Tunnel
             && let Some(nodes) = self.nodes_that_stall_calico()

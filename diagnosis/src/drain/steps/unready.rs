@@ -62,16 +62,16 @@ impl<'a> Plan<'a> {
         Some(step(description, []))
     }
 
-    /// Returns a step for each workload whose pods a rollout would have to replace, but cannot.
+    /// Returns a step for each workload that needs new pods, but could not finish a rollout.
     pub(super) fn stalled_workloads(&self) -> Vec<Stage> {
-        let needs_rollout = self.residents.all.iter().filter(|resident| {
-            let is_cured_by_rollout = matches!(
+        let affected = self.residents.all.iter().filter(|resident| {
+            let needs_new_pods = matches!(
                 resident.remedy,
                 Remedy::PodAnnotation | Remedy::TemplateAnnotation | Remedy::Restart
             );
-            is_cured_by_rollout && !resident.members.is_empty()
+            (needs_new_pods || self.keeps_data(resident)) && !resident.members.is_empty()
         });
-        let names: BTreeSet<_> = needs_rollout.filter_map(|r| r.workload_name()).collect();
+        let names: BTreeSet<_> = affected.filter_map(|r| r.workload_name()).collect();
         let held = self.held_workloads();
         let rolling = names.into_iter().filter(|name| rolls(name.workload));
         let steps = rolling.filter_map(|name| {
