@@ -4,7 +4,7 @@ mod calico;
 mod fate;
 mod permit;
 mod problems;
-mod unready;
+pub(crate) mod unready;
 mod young;
 
 use std::collections::{BTreeMap, BTreeSet};

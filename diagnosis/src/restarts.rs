@@ -46,17 +46,8 @@ pub(crate) struct Restart<'r> {
     pub tunnels: Vec<(NodeId, IpAddr)>,
     /// The steps for these tunnels.
     pub tunnel_steps: Vec<Step>,
-    /// The step that takes the place of the commands for the pods, behind the same guards.
+    /// The step that takes the place of the command for a single pod, behind the same guards.
     pub manual_step: Option<Step>,
-}
-
-/// Returns the condition for deleting a pod that keeps data.
-fn healthy_system() -> String {
-    format!(
-        "the pod's storage system or database is healthy. The pod keeps data, and the deletion \
-         bypasses disruption budgets (see {})",
-        runbooks::RESTART
-    )
 }
 
 /// Plans restarts in one cluster.
@@ -195,11 +186,8 @@ impl<'a> Restarts<'a> {
                 .fold(step, Step::after_checking)
         };
         if let Some(step) = &restart.manual_step {
-            let mut step = checked(step.clone());
-            if pods.iter().any(|pod| successors.keeps_data(*pod)) {
-                step = step.after_checking(healthy_system());
-            }
-            return (vec![step], 0);
+            let replace = |pod| checked(with_conditions_of_deletion(step.clone(), successors, pod));
+            return (pods.into_iter().map(replace).collect(), 0);
         }
         let mut affected = BTreeMap::<_, usize>::new();
         for workload in pods.iter().filter_map(|pod| successors.workload(*pod)) {
@@ -242,30 +230,13 @@ impl<'a> Restarts<'a> {
 
     fn delete(&self, successors: &Successors<'_>, pod: PodId) -> Step {
         let (namespace, name) = self.facts.cache.pod_name(pod);
-        let is_bare = successors.is_bare(pod);
-        let text = if is_bare {
+        let text = if successors.is_bare(pod) {
             format!("delete pod {namespace}/{name}, and then create it again")
         } else {
             format!("restart pod {namespace}/{name}")
         };
         let step = Step::run(text, changes::delete_pod(namespace, name));
-        let mut step = step.after_checking(match successors.workload(pod) {
-            Some((_, owner)) => format!(
-                "{} {} can tolerate losing the pod temporarily",
-                owner.kind, owner.name
-            ),
-            None if is_bare => {
-                "you have the pod's manifest, because no controller will recreate the pod".into()
-            }
-            None => "a controller will replace the pod".into(),
-        });
-        if successors.keeps_data(pod) {
-            step = step.after_checking(healthy_system());
-        }
-        match successors.other_ipam(pod) {
-            Some(other) => step.after_checking(format!("{} has a free address", other.name())),
-            None => step,
-        }
+        with_conditions_of_deletion(step, successors, pod)
     }
 
     /// Returns the remedy for the first lack of room.
@@ -285,5 +256,30 @@ impl<'a> Restarts<'a> {
             .entry(key)
             .or_insert_with(plan)
             .clone()
+    }
+}
+
+/// Adds to a step what a person must make sure of before a pod is deleted.
+fn with_conditions_of_deletion(step: Step, successors: &Successors<'_>, pod: PodId) -> Step {
+    let mut step = step.after_checking(match successors.workload(pod) {
+        Some((_, owner)) => format!(
+            "{} {} can tolerate losing the pod temporarily",
+            owner.kind, owner.name
+        ),
+        None if successors.is_bare(pod) => {
+            "you have the pod's manifest, because no controller will recreate the pod".into()
+        }
+        None => "a controller will replace the pod".into(),
+    });
+    if successors.keeps_data(pod) {
+        step = step.after_checking(format!(
+            "the pod's storage system or database is healthy. The pod keeps data, and the deletion \
+             bypasses disruption budgets (see {})",
+            runbooks::RESTART
+        ));
+    }
+    match successors.other_ipam(pod) {
+        Some(other) => step.after_checking(format!("{} has a free address", other.name())),
+        None => step,
     }
 }

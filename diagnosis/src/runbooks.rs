@@ -1,6 +1,8 @@
 //! The runbooks that take over where a remedy cannot be tried.
 
 pub(crate) const NO_ADDRESS: &str = "docs/runbooks.md#pods-without-an-address";
+pub(crate) const FIXED_ADDRESS: &str = "docs/runbooks.md#fixed-addresses";
+pub(crate) const RESERVE: &str = "docs/runbooks.md#reserving-an-address";
 pub(crate) const SERVICES: &str = "docs/runbooks.md#services-without-an-address";
 pub(crate) const TEARDOWN: &str = "docs/runbooks.md#sandboxes-that-cannot-be-removed";
 pub(crate) const ADD_POOL: &str = "docs/runbooks.md#adding-a-pool";

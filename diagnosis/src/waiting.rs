@@ -29,6 +29,7 @@ use ipam_objects::requests::PodRequest;
 
 use self::attempts::{Attempts, Tried};
 use self::cause::{Cause, PerPod};
+use self::steps::Advisor;
 use crate::need::Need;
 use crate::pending::{Pod, pods_of, stuck_by_cache, waiting_pods};
 use crate::placement::Host;
@@ -259,6 +260,7 @@ impl Waiting {
             let summary = shortages.all[key].summary(facts, key);
             indices.insert(GroupKey::Room(key.clone()), waiting.add(summary, problem));
         }
+        let advisor = Advisor::new(facts, forecast);
         for (pod, explanation) in pods.iter().zip(explained) {
             let waiting_pod = match explanation {
                 // A shortage with a waiting pod always has a problem, and so a group.
@@ -270,9 +272,7 @@ impl Waiting {
                     is_shortage,
                     ..WaitingPod::new(facts, pod, reason, indices[&key])
                 },
-                Explanation::Own(cause) => {
-                    waiting.join_group(&mut indices, facts, forecast, pod, cause)
-                }
+                Explanation::Own(cause) => waiting.join_group(&mut indices, &advisor, pod, cause),
             };
             waiting.pods.push(waiting_pod);
         }
@@ -290,14 +290,14 @@ impl Waiting {
     fn join_group(
         &mut self,
         indices: &mut BTreeMap<GroupKey, usize>,
-        facts: &Facts<'_>,
-        forecast: &Forecast<'_>,
+        advisor: &Advisor<'_>,
         pod: &Pod<'_>,
         cause: Cause,
     ) -> WaitingPod {
+        let facts = advisor.facts;
         let assessment = cause.assess(facts, pod);
         let wording = cause.wording(facts, pod);
-        let steps = cause.steps(facts, forecast, pod);
+        let steps = cause.steps(advisor, pod);
         let kind = cause.kind();
         let key = GroupKey::Other {
             cause,

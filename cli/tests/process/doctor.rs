@@ -8,6 +8,7 @@ mod cut_off;
 mod fixed_addresses;
 mod following;
 mod gaps;
+mod holders;
 mod known_causes;
 mod leak_advice;
 mod leftovers;

@@ -105,6 +105,7 @@ impl Remedies<'_> {
             condition: None,
             tunnel_steps: self.restart_tunnels(&tunnels),
             tunnels,
+            manual_step: None,
         })
     }
 
@@ -159,6 +160,7 @@ impl Remedies<'_> {
             condition: None,
             tunnel_steps,
             tunnels,
+            manual_step: None,
         })
     }
 

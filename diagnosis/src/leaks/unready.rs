@@ -1,4 +1,4 @@
-//! The ways out for leaks that a node keeps because it is not ready.
+//! The ways out for addresses that a node keeps because it is not ready.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ const MAX_NODES: usize = 3;
 
 /// Returns the steps that end the hold of these nodes. Each taint has a command of its own, because
 /// it is a statement about one machine.
-pub(super) fn steps(nodes: &BTreeSet<&str>) -> Vec<Step> {
+pub(crate) fn steps(nodes: &BTreeSet<&str>) -> Vec<Step> {
     let named = || nodes.iter().take(MAX_NODES);
     let mut steps = vec![Step::run(
         "find out why the node is not ready, and fix it so that its kubelet can stop the \

@@ -11,7 +11,7 @@ use ipam::audit::OtherIpam;
 use ipam::capacity::Shortage;
 use ipam::pools::{Family, enabled, pool_for};
 use ipam_accounting::Time;
-use ipam_accounting::facts::NodeId;
+use ipam_accounting::facts::{NodeId, PodId};
 use ipam_objects::group::ApiGroup;
 use ipam_objects::networks::networks_in_files;
 use ipam_objects::pod_events::SandboxEvent;
@@ -186,7 +186,16 @@ pub(super) enum FixedObstacle {
         node: NodeId,
         leak: PerPod<Leak>,
     },
-    /// The owner of the allocation uses the address.
+    /// The pod that holds the address is terminating on this node, which is not ready.
+    HolderOnUnreadyNode {
+        holder: PodId,
+        node: NodeId,
+    },
+    /// A pod of another workload has got the address without requesting it.
+    HeldByChance {
+        holder: PodId,
+    },
+    /// Any other owner of the allocation uses the address.
     InUse {
         owner: Option<String>,
     },

@@ -1,6 +1,7 @@
 //! The trial of pods that name their addresses.
 
 use std::cell::OnceCell;
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use futures::executor::block_on;
@@ -12,10 +13,12 @@ use ipam::model::BlockKind;
 use ipam::pools::{PoolError, Use};
 use ipam::{BlockCidr, Error, Inventory, Ipam, MemStore, Time};
 use ipam_accounting::Verdict;
-use ipam_accounting::facts::OwnerClass;
+use ipam_accounting::facts::{OwnerClass, PodId};
 use ipam_accounting::inventory::BlockOwner;
+use ipam_accounting::judge::InUse;
 use ipam_inspect::client::has_cooldown;
 use ipam_objects::capabilities::checks_use_of_fixed_addresses;
+use ipam_objects::requests::{PodGroup, fixed_addresses};
 
 use super::Pod;
 use super::cause::{FixedObstacle, PerPod};
@@ -28,6 +31,7 @@ pub(super) struct FixedAddresses<'a> {
     requests: Requests<'a>,
     capacity: &'a Capacity,
     ipam: OnceCell<Ipam<MemStore, TrialClock>>,
+    groups: OnceCell<BTreeMap<PodId, &'a PodGroup>>,
 }
 
 impl<'a> FixedAddresses<'a> {
@@ -43,6 +47,7 @@ impl<'a> FixedAddresses<'a> {
             requests,
             capacity,
             ipam: OnceCell::new(),
+            groups: OnceCell::new(),
         }
     }
 
@@ -77,7 +82,7 @@ impl<'a> FixedAddresses<'a> {
                 node: pod.node,
             });
         }
-        if let Some(obstacle) = self.obstacle_of_allocation(ip) {
+        if let Some(obstacle) = self.obstacle_of_allocation(pod, ip) {
             return Some(obstacle);
         }
         Some(match &error {
@@ -101,7 +106,7 @@ impl<'a> FixedAddresses<'a> {
     }
 
     /// Returns the obstacle for an address that is allocated.
-    fn obstacle_of_allocation(&self, ip: IpAddr) -> Option<FixedObstacle> {
+    fn obstacle_of_allocation(&self, pod: &Pod<'_>, ip: IpAddr) -> Option<FixedObstacle> {
         let cache = self.facts.cache;
         let (at, block, slot) = cache.allocations_at(ip).next()?;
         let owner = cache.owner_text(slot);
@@ -111,6 +116,11 @@ impl<'a> FixedAddresses<'a> {
                 FixedObstacle::Allocated { owner }
             } else if matches!(slot.class(), OwnerClass::Vm(_)) {
                 FixedObstacle::OfMachine { owner }
+            } else if let OwnerClass::Pod(holder) = slot.class()
+                && let Verdict::InUse(InUse::ReportedByPod | InUse::NotReportedYet) = verdict
+                && let Some(obstacle) = self.obstacle_of_holder(pod, holder, ip)
+            {
+                obstacle
             } else {
                 FixedObstacle::InUse { owner }
             });
@@ -129,6 +139,33 @@ impl<'a> FixedAddresses<'a> {
         } else {
             FixedObstacle::Allocated { owner }
         })
+    }
+
+    /// Returns the obstacle for an address that a pod holds, if that pod needs steps of its own.
+    fn obstacle_of_holder(
+        &self,
+        pod: &Pod<'_>,
+        holder: PodId,
+        ip: IpAddr,
+    ) -> Option<FixedObstacle> {
+        let group = self.group_of(holder)?;
+        let node = self.facts.node_of(holder)?;
+        if group.is_deleted {
+            let is_stuck = self.facts.is_not_ready(node);
+            return is_stuck.then_some(FixedObstacle::HolderOnUnreadyNode { holder, node });
+        }
+        let is_replica = group.namespace == pod.namespace
+            && group.workload.is_some()
+            && group.workload.as_ref() == pod.controller;
+        let has_requested = fixed_addresses(&group.annotations).any(|requested| requested == ip);
+        (!is_replica && !has_requested).then_some(FixedObstacle::HeldByChance { holder })
+    }
+
+    fn group_of(&self, pod: PodId) -> Option<&'a PodGroup> {
+        let groups = self
+            .groups
+            .get_or_init(|| self.requests.pod_groups(self.facts.cache).collect());
+        groups.get(&pod).copied()
     }
 }
 

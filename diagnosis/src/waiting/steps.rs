@@ -1,30 +1,76 @@
 //! The suggested steps for each [`Cause`].
 
+use std::cell::OnceCell;
 use std::net::IpAddr;
 
 use chrono::TimeDelta;
 use ipam_accounting::Time;
+use ipam_accounting::facts::PodId;
 use ipam_objects::requests::ADDRESSES;
 use ipam_objects::text::to_rfc3339;
 
 use super::Pod;
 use super::cause::{Cause, FixedObstacle, PerPod};
 use crate::calico_node::DaemonSet;
+use crate::leaks::unready;
 use crate::machines::VmPod;
+use crate::restarts::{Restart, Restarts};
 use crate::trial::{Change, Trial};
 use crate::{Command, Facts, Fate, Forecast, Step, changes, runbooks};
 
 /// Age of an allocation from which the rule `pod-recreated` applies, with a minute to spare.
 const RECREATED_AFTER: TimeDelta = TimeDelta::minutes(11);
 
+/// What the steps for all waiting pods are made from.
+pub(super) struct Advisor<'a> {
+    pub facts: &'a Facts<'a>,
+    forecast: &'a Forecast<'a>,
+    /// Made when it is first needed, because that copies the IPAM objects.
+    restarts: OnceCell<Option<Restarts<'a>>>,
+}
+
+impl<'a> Advisor<'a> {
+    pub(super) fn new(facts: &'a Facts<'a>, forecast: &'a Forecast<'a>) -> Self {
+        Self {
+            facts,
+            forecast,
+            restarts: OnceCell::new(),
+        }
+    }
+
+    /// Returns the steps that take an address from a pod that did not request it.
+    fn replace_holder(&self, holder: PodId, ip: IpAddr) -> Vec<Step> {
+        let mut steps = Vec::new();
+        if !self.facts.is_reserved(ip.into()) {
+            let text = format!(
+                "reserve {ip} with an IPReservation, so that only a pod that requests the address \
+                 can get it"
+            );
+            steps.push(Step::see(text, runbooks::RESERVE));
+        }
+        let text = format!(
+            "replace pod {}, so that it gets another address",
+            self.facts.cache.pod_text(holder)
+        );
+        let restart = Restart {
+            pods: vec![holder],
+            manual_step: Some(Step::see(text, runbooks::FIXED_ADDRESS)),
+            ..Restart::default()
+        };
+        match self.restarts.get_or_init(|| Restarts::new(self.facts)) {
+            Some(restarts) => steps.extend(restarts.steps(restart)),
+            None => steps.push(Step::ask_doctor(
+                "find out whether the pod that has the address can be replaced",
+            )),
+        }
+        steps
+    }
+}
+
 impl Cause {
     /// Returns what to do for a pod that has this cause.
-    pub(super) fn steps(
-        &self,
-        facts: &Facts<'_>,
-        forecast: &Forecast<'_>,
-        pod: &Pod<'_>,
-    ) -> Vec<Step> {
+    pub(super) fn steps(&self, advisor: &Advisor<'_>, pod: &Pod<'_>) -> Vec<Step> {
+        let facts = advisor.facts;
         let node = facts.cache.node_text(pod.node);
         match self {
             Self::InvalidAnnotation {
@@ -73,7 +119,7 @@ impl Cause {
                 reopen_pool_of_machine(facts, disabled_pool.as_deref())
             }
             Self::MachineHandleLeft { .. } => delete_handle_of_machine(facts),
-            Self::FixedAddress { ip, obstacle } => obstacle.steps(facts, forecast, pod, *ip),
+            Self::FixedAddress { ip, obstacle } => obstacle.steps(advisor, pod, *ip),
             Self::OldSandbox(ip) => release_old_sandbox(facts, pod, *ip),
             Self::SandboxesLeft { is_deadlocked, .. } => {
                 let mut steps = vec![describe(
@@ -129,13 +175,10 @@ impl Cause {
 }
 
 impl FixedObstacle {
-    fn steps(
-        &self,
-        facts: &Facts<'_>,
-        forecast: &Forecast<'_>,
-        pod: &Pod<'_>,
-        ip: IpAddr,
-    ) -> Vec<Step> {
+    fn steps(&self, advisor: &Advisor<'_>, pod: &Pod<'_>, ip: IpAddr) -> Vec<Step> {
+        let Advisor {
+            facts, forecast, ..
+        } = advisor;
         let correct = format!("correct the pod's {ADDRESSES} annotation");
         match self {
             Self::Taken => vec![edit_pod(
@@ -155,6 +198,15 @@ impl FixedObstacle {
                 ),
             )],
             Self::OutsidePools | Self::NotForWorkloads { .. } => vec![edit_pod(pod, &correct)],
+            Self::HolderOnUnreadyNode { node, .. } => {
+                let mut steps = unready::steps(&[facts.cache.node_text(*node)].into());
+                steps.push(Step::ask_doctor(
+                    "when the terminating pod is gone, check again, because its address may have \
+                     leaked",
+                ));
+                steps
+            }
+            Self::HeldByChance { holder } => advisor.replace_holder(*holder, ip),
             Self::InUse { .. } => vec![edit_pod(
                 pod,
                 &format!(

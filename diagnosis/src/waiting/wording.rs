@@ -233,6 +233,16 @@ impl FixedObstacle {
                 name(owner),
                 cache.node_text(*node)
             ),
+            Self::HolderOnUnreadyNode { holder, node } => format!(
+                "is allocated to {}. That pod cannot finish terminating, because node {} is not \
+                 ready",
+                cache.pod_text(*holder),
+                cache.node_text(*node)
+            ),
+            Self::HeldByChance { holder } => format!(
+                "is allocated to {}. That pod did not request the address",
+                cache.pod_text(*holder)
+            ),
             Self::NotForWorkloads { pool } => {
                 format!("is in pool {pool}. That pool does not list Workload in its allowedUses")
             }

@@ -34,8 +34,9 @@ fn a_virtual_machine_is_not_stopped_for_its_address() {
         .needs(&["fixed-address"])
         .mentions(&["#virtual-machines"])
         .worded(&wording);
-    let of_running_pod =
-        requested(json!({"secondary": of_pod("db", "a")}), 0).pod("db", "a", "10.0.0.8");
+    let of_running_pod = requested(json!({"secondary": of_pod("db", "a")}), 0)
+        .pod("db", "a", "10.0.0.8")
+        .with(annotated("ipAddrs", r#"["10.0.0.8"]"#));
     printed(&of_running_pod, "doctor")
         .mentions(&["Recreate"])
         .omits(&["#virtual-machines"]);

@@ -145,9 +145,13 @@ fn the_leaks_of_an_unready_node_are_named_but_not_released() {
 
 #[test]
 fn a_fixed_address_that_is_in_use_needs_another_annotation() {
-    let fixed = annotated("ipAddrs", r#"["10.0.0.1"]"#);
-    let found = Diagnosed::of(&roomy().waiting("w", "a").with(fixed), &[]);
-    found.needs(&["fixed-address"]).mentions(&["ns/p-10.0.0.1"]);
+    let fixed = annotated("ipAddrs", r#"["10.0.0.0"]"#);
+    let cluster = roomy()
+        .change("Pod", fixed.clone())
+        .waiting("w", "a")
+        .with(fixed);
+    let found = Diagnosed::of(&cluster, &[]);
+    found.needs(&["fixed-address"]).mentions(&["ns/p-10.0.0.0"]);
     assert_eq!(found.commands(), ["kubectl edit pod -n ns w"]);
 }
 
