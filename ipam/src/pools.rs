@@ -4,6 +4,7 @@
 //! [`QualifiedPools`] of a request, with the reason for every pool that was rejected. All decisions
 //! about whether a request may use a block are made there.
 
+mod error;
 mod state;
 
 use std::borrow::Cow;
@@ -15,12 +16,12 @@ use ipnet::IpNet;
 
 use crate::block::HostReserve;
 pub use crate::compat::pools::*;
-use crate::error::ErrorClass;
 use crate::ids::BlockCidr;
 use crate::model::{Allocatable, Pool, PoolKind};
 use crate::selector::{Labels, Selector, SelectorError};
 use crate::store::{Listing, Row};
 
+pub use self::error::PoolError;
 pub use self::state::PoolState;
 
 /// Why a pool is rejected for its node selector.
@@ -82,53 +83,6 @@ impl Family {
     /// Returns `4` or `6`.
     pub fn number(self) -> u8 {
         if self == Family::V4 { 4 } else { 6 }
-    }
-}
-
-/// Why no pool qualifies, or why a requested pool is invalid.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum PoolError {
-    /// No enabled pool of the family has large enough blocks, or none allows the intended use.
-    #[error("cannot find a qualified pool: {0}")]
-    NoQualifiedPool(String),
-    /// A requested pool does not exist, is not enabled, or has blocks too small for the host's
-    /// reservation.
-    #[error("the given pool {0} does not exist, or is not enabled")]
-    Unknown(IpNet),
-    /// A requested CIDR belongs to the other family.
-    #[error("{0} is not an IPv{1} pool")]
-    WrongFamily(IpNet, u8),
-    /// No pool selects the node and the namespace.
-    #[error("no configured pools for node {0}")]
-    NoneForNode(String),
-    /// A selector of a pool cannot be parsed.
-    #[error("pool {0} has an invalid selector: {1}")]
-    BadSelector(String, String),
-    /// The host's reservation contains no address.
-    #[error("the host reservation contains no addresses")]
-    EmptyReserve,
-    /// The address lies in no enabled pool.
-    #[error("{0} is not in a configured pool")]
-    NotInPool(IpAddr),
-    /// The pool does not allow the intended use.
-    #[error("{ip} is in pool {pool}, which does not allow the use {wanted}, only {allowed}")]
-    UseNotAllowed {
-        /// The address.
-        ip: IpAddr,
-        /// The pool.
-        pool: String,
-        /// The intended use.
-        wanted: String,
-        /// The uses that the pool allows.
-        allowed: String,
-    },
-}
-
-impl PoolError {
-    /// Returns what the caller can do about the error: correct the request or the pools.
-    pub fn class(&self) -> ErrorClass {
-        ErrorClass::Invalid
     }
 }
 

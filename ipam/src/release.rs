@@ -19,6 +19,7 @@
 //! * If only some blocks of a handle were deleted, their entries stay in the handle until a repair
 //!   removes them. Removing an entry during a release could leave an address without a handle.
 
+mod by_address;
 mod by_handle;
 mod known;
 mod request;
@@ -79,69 +80,6 @@ pub struct ReleaseReport {
 }
 
 impl<S: Datastore, C: Clock> Ipam<S, C> {
-    /// Releases addresses.
-    ///
-    /// Each address has its own result: a stale allocation or a failing block does not stop the
-    /// release of the others.
-    ///
-    /// # Errors
-    /// The configuration, the pools or the blocks could not be read. Errors are returned only
-    /// before the first write; later failures are part of the report.
-    pub async fn release_ips(&self, releases: &[Release]) -> Result<ReleaseReport, Error> {
-        self.release_ips_with_handles(releases, &mut KnownHandles::default())
-            .await
-    }
-
-    /// Releases addresses like [`Ipam::release_ips`], and caches the handle objects in `known`. To
-    /// release many addresses in batches with fewer reads, pass the same `known` to each call.
-    ///
-    /// # Errors
-    /// Those of [`Ipam::release_ips`].
-    pub async fn release_ips_with_handles(
-        &self,
-        releases: &[Release],
-        known: &mut KnownHandles,
-    ) -> Result<ReleaseReport, Error> {
-        let (report, _) = self.release_all_of(releases, known, None).await?;
-        Ok(report)
-    }
-
-    /// Releases addresses like [`Ipam::release_ips_with_handles`], for a caller that passes the
-    /// returned handles to [`Ipam::finish_handle`].
-    ///
-    /// That requires the revision of each handle from before the release. So a block is not written
-    /// while the store fails to answer for one of its handles, and a handle is not written while the
-    /// outcome for one of its blocks is unknown.
-    ///
-    /// # Errors
-    /// Those of [`Ipam::release_ips`].
-    // Public only for the other crates of this repository.
-    #[doc(hidden)]
-    pub async fn release_ips_resumably(
-        &self,
-        releases: &[Release],
-        known: &mut KnownHandles,
-    ) -> Result<(ReleaseReport, Vec<UnfinishedHandle>), Error> {
-        self.release_ips_after(releases, known, &EarlierReleases::default())
-            .await
-    }
-
-    /// Does the same as [`Ipam::release_ips_resumably`]. A handle also waits for the `earlier`
-    /// releases, which the caller has yet to finish.
-    ///
-    /// # Errors
-    /// Those of [`Ipam::release_ips`].
-    // Public only for the other crates of this repository.
-    #[doc(hidden)]
-    pub async fn release_ips_after(
-        &self,
-        releases: &[Release],
-        known: &mut KnownHandles,
-        earlier: &EarlierReleases<'_>,
-    ) -> Result<(ReleaseReport, Vec<UnfinishedHandle>), Error> {
-        self.release_all_of(releases, known, Some(earlier)).await
-    }
-
     async fn release_all_of(
         &self,
         releases: &[Release],
