@@ -47,8 +47,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// Assigns addresses, IPv4 first. Fewer addresses than requested are not an error:
     /// [`FamilyAssignment::stopped`] holds the reason, if there is one. Each address has the prefix
     /// length of its block, such as /26, unless [the handle already held it](FamilyAssignment::ips).
-    /// Use [`IpNet::addr`](crate::IpNet::addr) to get the address alone. The [guide](crate::guide)
-    /// has an example.
+    /// Use [`IpNet::addr`](crate::IpNet::addr) to get the address alone.
     ///
     /// # Errors
     /// An error means that this call has left no address assigned. If the call fails after it has

@@ -41,7 +41,9 @@
 //! # }).expect("nothing fails in memory");
 //! ```
 //!
-//! The module [`guide`] shows how to set up such a store, connect to a cluster, and find leaks.
+//! The guide `docs/library.md` in the repository shows how to set up such a store, connect to a
+//! cluster, and find leaks. In the examples of the methods, `ipam` is a client of a store in memory
+//! that has the node `node-1` and, unless the example says otherwise, the pool 10.0.0.0/24.
 //!
 //! # Concepts
 //!
@@ -337,8 +339,3 @@ fn frees_after(collects: Collection, config: &Config) -> Option<TimeDelta> {
         Collection::Nothing => None,
     }
 }
-
-// The examples need a live store, so `ipam-datastore` tests them.
-#[cfg(all(doc, not(doctest)))]
-#[doc = include_str!(concat!("../", env!("CARGO_PKG_README")))]
-pub mod guide {}

@@ -28,8 +28,6 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// `Ok` always means that the address is assigned. `Ok(Some(text))` adds a warning to log: the
     /// handle counts more addresses than it has, which [`Ipam::repair`] can correct later.
     ///
-    /// The [guide](crate::guide) shows how to set up a client and how to release an address.
-    ///
     /// # Errors
     /// See [`Error`]. After [`Error::UnknownOutcome`] the address may be assigned.
     ///
