@@ -1,4 +1,20 @@
-//! Release of block affinities: of one block, or of all blocks of a host.
+//! Claims and releases block affinities.
+//!
+//! Releasing an affinity releases no address that is in use. An empty block is deleted. A block
+//! that has addresses loses its owner, unless the caller requires the block to be empty.
+//!
+//! # Which method to use
+//!
+//! Start with [`Ipam::release_host`], with `must_be_empty` set to `true`. The node then keeps
+//! every block that has addresses.
+//!
+//! | Method | Releases | Blocks that have addresses |
+//! |---|---|---|
+//! | [`Ipam::release_host`] | all blocks of a node | depends on `must_be_empty` |
+//! | [`Ipam::remove_host`] | all blocks of a deleted node | lose their owner |
+//! | [`Ipam::release_affinity`] | the blocks of a node within a CIDR | depends on `must_be_empty` |
+//! | [`Ipam::release_pool_affinities`] | the blocks of all owners within a CIDR | lose their owner |
+//! | [`Ipam::release_block_affinity`] | one block of any owner, without retries | depends on [`ReleaseConditions`] |
 
 mod by_cidr;
 
@@ -87,8 +103,17 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// that holds, or the block is released and only the affinity, which another client has changed,
     /// is left. If the outcome of the block's deletion is unknown, the affinity stays marked.
     ///
+    /// To release several blocks, start with [`Self::release_host`]. The module
+    /// [`affinity`](crate::affinity) compares the methods.
+    ///
     /// # Errors
-    /// See [`Error`].
+    /// * [`Error::NotEmpty`] if `conditions` require an empty block, and the block has addresses.
+    /// * [`Error::Conflict`] if another condition does not hold, or if another client changed the
+    ///   block or the affinity during the call. Read the block again before you decide again.
+    /// * [`Error::Name`] if the name of the owner is invalid.
+    /// * [`Error::InvalidConfig`] if the stored configuration is invalid.
+    /// * [`Error::Store`] if a read failed or a write was refused.
+    /// * [`Error::UnknownOutcome`] if a write may have taken effect.
     pub async fn release_block_affinity(
         &self,
         owner: &Owner,
@@ -275,7 +300,9 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         }
     }
 
-    /// Releases all blocks of a host that no longer exists, whether they are empty or not.
+    /// Releases all blocks of a host that no longer exists, whether they are empty or not. This is
+    /// [`Self::release_host`] with `must_be_empty` set to `false`. The call does not check that the
+    /// node was deleted.
     ///
     /// The host is a node. For the blocks of a virtual owner, such as that of load balancers, use
     /// [`Self::release_block_affinity`].
@@ -288,7 +315,16 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
 
     /// Releases every block and affinity of a host: those that its affinities name, in any state
     /// and with or without index labels, and those that name the host themselves. Continues after a
-    /// failure and retries lost races.
+    /// failure and retries lost races. Start with this method; the module
+    /// [`affinity`](crate::affinity) compares it with the others.
+    ///
+    /// An empty block is deleted. `must_be_empty` decides what happens to a block that has
+    /// addresses. Addresses in their cooldown count, and host reservations do not.
+    ///
+    /// * With `true`, the host keeps the block. The result for that block is [`Error::NotEmpty`], so
+    ///   [`HostRelease::complete`] returns `false`.
+    /// * With `false`, **the block loses its owner**, even if pods still use its addresses. The
+    ///   addresses stay allocated.
     ///
     /// The host is a node. For the blocks of a virtual owner, such as that of load balancers, use
     /// [`Self::release_block_affinity`].

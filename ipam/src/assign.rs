@@ -44,10 +44,17 @@ use crate::store::Datastore;
 use crate::{Error, Ipam};
 
 impl<S: Datastore, C: Clock> Ipam<S, C> {
-    /// Assigns addresses, IPv4 first. Fewer addresses than requested are not an error:
-    /// [`FamilyAssignment::stopped`] holds the reason, if there is one. Each address has the prefix
-    /// length of its block, such as /26, unless [the handle already held it](FamilyAssignment::ips).
-    /// Use [`IpNet::addr`](crate::IpNet::addr) to get the address alone.
+    /// Assigns free addresses, IPv4 first.
+    ///
+    /// **`Ok` may contain fewer addresses than requested, or none.** Check
+    /// [`FamilyAssignment::shortfall`] for each requested family. Checking
+    /// [`FamilyAssignment::stopped`] is not enough, because that field is `None` if the pools are
+    /// full. The addresses of an incomplete result stay allocated until the caller releases them,
+    /// unless the request is [`AutoAssign::all_or_nothing`].
+    ///
+    /// Each address has the prefix length of its block, such as /26, unless
+    /// [the handle already held it](FamilyAssignment::ips). Use [`IpNet::addr`](crate::IpNet::addr)
+    /// to get the address alone.
     ///
     /// # Errors
     /// An error means that this call has left no address assigned. If the call fails after it has

@@ -3,6 +3,18 @@
 //!
 //! An audit only reports findings. Which of them may be repaired, and when, is the caller's
 //! decision.
+//!
+//! # Which function to use
+//!
+//! Start with [`audit_all`], which is the only function that reports every kind of finding. It
+//! takes an [`AuditSnapshot`] of the store, and an [`Inventory`] of the cluster.
+//!
+//! | Function | Use it if |
+//! |---|---|
+//! | [`audit_all`] | you want all findings |
+//! | [`audit()`] | you have only the store, and no inventory of the cluster |
+//! | [`audit_installation`] | your code needs the type [`Finding`], which lacks some kinds |
+//! | [`audit_pools`] | you want to check a change of the pools before you make it |
 
 mod again;
 mod any_finding;
@@ -55,6 +67,11 @@ use crate::store::Kind as _;
 
 /// Returns the findings of a snapshot, sorted and without duplicates. With `cluster`, also compares
 /// the allocations with the addresses that pods and nodes report.
+///
+/// **An empty result does not prove that the cluster is consistent.** This function reports no kind
+/// outside [`AnyFindingKind::Basic`], so it misses errors such as [`AnyFindingKind::PoolsOverlap`]
+/// and [`AnyFindingKind::ServiceAddressUsed`]. It also omits the findings about nodes and pools
+/// that [`audit_installation`] adds. Use [`audit_all`] to get every kind.
 pub fn audit(snapshot: &AuditSnapshot, cluster: Option<&Inventory>, now: Time) -> Vec<Finding> {
     let mut findings = row_findings(snapshot, now);
     if let Some(cluster) = cluster {
@@ -69,6 +86,9 @@ pub fn audit(snapshot: &AuditSnapshot, cluster: Option<&Inventory>, now: Time) -
 /// Returns the findings of [`audit`], and also the nodes and pools that can get or give no address
 /// in this installation of Calico. These are the findings of [`audit_all`] that have a
 /// [`FindingKind`].
+///
+/// Start with [`audit_all`] instead, because this function omits errors such as
+/// [`AnyFindingKind::PoolsOverlap`].
 pub fn audit_installation(
     snapshot: &AuditSnapshot,
     cluster: &Inventory,
@@ -80,6 +100,9 @@ pub fn audit_installation(
 }
 
 /// Returns the findings of all kinds about an installation of Calico, sorted and without duplicates.
+///
+/// Start with this function. The [other functions](self#which-function-to-use) run only some of its
+/// checks.
 pub fn audit_all(
     snapshot: &AuditSnapshot,
     cluster: &Inventory,
@@ -120,6 +143,8 @@ pub fn audit_all(
 
 /// Returns the findings of [`audit_all`] about pools, for a cluster that has the pools, reservations
 /// and blocks of `planned`.
+///
+/// To check a cluster as it is, use [`audit_all`].
 pub fn audit_pools(planned: &Capacity, cluster: &Inventory, scope: &IpamScope) -> Vec<AnyFinding> {
     pools::pool_findings(planned.pool_rows(), planned, cluster, scope)
 }

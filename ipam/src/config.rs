@@ -11,6 +11,9 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// Stores a configuration, unless the stored one is already equal. An invalid stored
     /// configuration can be replaced in this way.
     ///
+    /// Set a cooldown only if every node runs Calico v3.33 or later. Older versions
+    /// [lose addresses that are in their cooldown](crate#what-a-caller-must-know).
+    ///
     /// # Errors
     /// [`Error::InvalidConfig`] if `config` is not valid; [`Error::Store`] if the datastore failed,
     /// with [`StoreError::Conflict`] if another client changed the configuration concurrently.

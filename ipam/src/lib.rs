@@ -8,7 +8,7 @@
 //!
 //! ```
 //! use ipam::ids::HandleId;
-//! use ipam::{AutoAssign, Ipam, MemStore, SystemClock, Use};
+//! use ipam::{AutoAssign, Family, Ipam, MemStore, SystemClock, Use};
 //! # use ipam::Table;
 //! # use ipam::model::{Allocatable, Node, NodeKind, Pool, PoolKind};
 //!
@@ -33,6 +33,10 @@
 //!
 //! let request = AutoAssign::new("node-1", Use::Workload).v4(1).handle("sandbox-1");
 //! let assigned = ipam.auto_assign(&request).await?.v4.expect("IPv4 was requested");
+//! // A full pool is not an error, so check that the request was met.
+//! if let Some(reason) = assigned.shortfall(Family::V4) {
+//!     return Err(reason.into());
+//! }
 //! assert_eq!(assigned.ips[0].addr().to_string(), "10.0.0.0");
 //!
 //! ipam.release_by_handle(&HandleId::new("sandbox-1")).await?;
@@ -72,8 +76,15 @@
 //! * **Unknown outcomes.** After an error of the class [`ErrorClass::UnknownOutcome`], the write
 //!   may or may not have taken effect, and is neither retried nor undone. Read the state again, and
 //!   treat the address as allocated until then.
-//! * **`Ok` is not always success.** [`Ipam::release_ips`], [`Ipam::release_host`] and
-//!   [`Ipam::remove_host`] have a result for each address or block, and all of them may have failed.
+//! * **`Ok` is not always success.** [`Ipam::auto_assign`] returns `Ok` with too few addresses, or
+//!   none, if the pools are full, so check [`FamilyAssignment::shortfall`]. [`Ipam::release_ips`],
+//!   [`Ipam::release_host`] and [`Ipam::remove_host`] have a result for each address or block, and
+//!   all of them may have failed.
+//! * **A cooldown can lose addresses with Calico before v3.33.** The library obeys a stored
+//!   cooldown, whichever version of Calico the cluster runs. An older Calico erases the time of a
+//!   release when it writes the block. The address then stays allocated without an owner, and is
+//!   never freed automatically. Keep [`Config::cooldown_seconds`] at 0 until every node runs v3.33
+//!   or later.
 //! * **Messages.** An error displays only its outermost part; [`error::chain`] adds the causes.
 //!   Queries that only the store can fail return [`StoreError`], which `?` converts to [`Error`].
 //! * **The lock.** No call looks at `datastoreReady`. Like Calico's, a CNI plugin must read
@@ -91,6 +102,11 @@
 //! * **Repair.** Call [`Ipam::repair`] only after two audits, a grace period apart, have reported
 //!   the same finding. A single finding may be an allocation in progress, which writes its handle
 //!   before its block.
+//!
+//! # Coming from Go
+//!
+//! Search this reference for the name of one of Calico's methods or errors, such as
+//! `GetUtilization` or `ErrBlockLimit`, to find its counterpart. The guide lists the differences.
 //!
 //! # Modules
 //!

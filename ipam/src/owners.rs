@@ -153,7 +153,17 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// keep their owners, and the sequence number of the allocation does not change.
     ///
     /// # Errors
-    /// See [`Error`].
+    /// * [`Error::OtherOwner`] if a precondition of `update` does not hold.
+    /// * [`Error::OtherHandle`] if the address is not allocated to `handle`.
+    /// * [`Error::NotAssigned`] or [`Error::InCooldown`] if the address is free or was released.
+    /// * [`Error::InvalidArgument`] if `update` both sets and clears an owner, or expects both an
+    ///   owner and no owner.
+    /// * [`Error::UnplacedBlock`] if the address may be in a block that cannot be decoded.
+    /// * [`Error::InvalidConfig`] if the stored configuration is invalid.
+    /// * [`Error::Store`] if a read failed or a write was refused.
+    /// * [`Error::TooManyRetries`] if other clients won every attempt to write.
+    /// * [`Error::UnknownOutcome`] if the owners may have changed. After any other error, this call
+    ///   has changed nothing.
     ///
     /// # Examples
     /// A migrating virtual machine hands its address to another pod, without a release:
@@ -238,7 +248,22 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// `max_per_handle` limits the addresses of the new handle; `None` and 0 set no limit.
     ///
     /// # Errors
-    /// See [`Error`].
+    /// * [`Error::OtherOwner`] if `owner` is not the active owner.
+    /// * [`Error::NotAssigned`] or [`Error::InCooldown`] if the address is free or was released.
+    /// * [`Error::HandleFull`] if the new handle has reached `max_per_handle`.
+    /// * [`Error::InvalidArgument`] if `owner` lacks a namespace or a name.
+    /// * [`Error::Name`] if `handle` is invalid, and [`Error::ForeignHandle`] if it differs from an
+    ///   existing handle only in case.
+    /// * [`Error::Block`] if the block has no sequence number left.
+    /// * [`Error::UnplacedBlock`] if the address may be in a block that cannot be decoded.
+    /// * [`Error::InvalidConfig`] if the stored configuration is invalid.
+    /// * [`Error::Store`] if a read failed or a write was refused.
+    /// * [`Error::TooManyRetries`] if other clients won every attempt to write.
+    /// * [`Error::UnknownOutcome`] if a write may have taken effect, so that the address may have
+    ///   moved.
+    ///
+    /// If the count of the new handle stays too high after a failure, [`Error::HandleBehind`] wraps
+    /// the error. [`Error::class`] returns the class of the wrapped error.
     pub async fn move_ip_to_handle(
         &self,
         ip: IpAddr,

@@ -19,7 +19,15 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// interrupted promotion can be repeated.
     ///
     /// # Errors
-    /// See [`Error`].
+    /// * [`Error::HandleNotFound`] if the handle does not exist or has no address.
+    /// * [`Error::NoAlternateOwner`] if an address has no alternate owner, and
+    ///   [`Error::OtherAlternateOwner`] if its alternate owner is not `target`.
+    /// * [`Error::OtherOwner`] if the owners of an address were not the expected ones in each of five
+    ///   attempts, for example because another client kept changing them.
+    /// * [`Error::Store`] if the handle or one of its blocks cannot be read.
+    /// * The other errors of [`Self::set_owner_attributes`].
+    ///
+    /// The call stops at the first address that fails. The addresses before it stay promoted.
     pub async fn promote(&self, handle: &str, target: &OwnerRef) -> Result<(), Error> {
         let HandleAddresses { ips, unreadable } =
             self.readable_ips(handle).await?.unwrap_or_default();

@@ -175,8 +175,14 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// Releases the affinity of every block of a CIDR that belongs to the host. Blocks of other
     /// hosts are left alone. Works in disabled pools, too.
     ///
+    /// To release the blocks of a host in all pools, use [`Self::release_host`], which also explains
+    /// `must_be_empty`. The module [`affinity`](crate::affinity) compares the methods.
+    ///
     /// # Errors
-    /// See [`Error`]. After a block that cannot be released, such as one that is not empty although
+    /// [`Error::NotInPool`] if the CIDR is not within one pool, and [`Error::SmallerThanBlock`] if it
+    /// is smaller than a block. See [`Error`] for the failures of the store.
+    ///
+    /// After a block that cannot be released, such as one that is not empty although
     /// `must_be_empty` is set, the others are still released, and the first error is returned.
     pub async fn release_affinity(
         &self,
@@ -230,6 +236,9 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     }
 
     /// Releases every block and affinity inside a CIDR, of all owners, whether empty or not.
+    ///
+    /// To release the blocks of one node, use [`Self::release_host`]. The module
+    /// [`affinity`](crate::affinity) compares the methods.
     ///
     /// # Errors
     /// See [`Error`]. After a block that cannot be released, the others are still released, and the

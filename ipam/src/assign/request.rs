@@ -352,7 +352,8 @@ pub struct FamilyAssignment {
     pub requested: usize,
     /// Messages for the user, without duplicates.
     pub messages: Vec<String>,
-    /// Error that ended the assignment; `None` if the request was met or no address was left.
+    /// Error that ended the assignment; `None` if the request was met or no address was left. Use
+    /// [`Self::shortfall`] to check whether the request was met.
     pub stopped: Option<Error>,
     /// Handle of the host's reservation.
     pub reserved_by: Option<String>,

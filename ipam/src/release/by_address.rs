@@ -9,7 +9,8 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// Releases addresses.
     ///
     /// Each address has its own result: a stale allocation or a failing block does not stop the
-    /// release of the others.
+    /// release of the others. **`Ok` does not mean that any address was released**, so check
+    /// [`ReleaseReport::outcomes`].
     ///
     /// # Errors
     /// The configuration, the pools or the blocks could not be read. Errors are returned only
@@ -42,7 +43,8 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     ///
     /// # Errors
     /// Those of [`Ipam::release_ips`].
-    // Public only for the other crates of this repository.
+    // No crate of this repository calls this method. It stays because the compatibility tests have
+    // recorded it, which makes it stable.
     #[doc(hidden)]
     pub async fn release_ips_resumably(
         &self,
