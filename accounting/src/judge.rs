@@ -361,6 +361,63 @@ impl Leak {
 /// # Assumptions
 ///
 /// `evidence` answers [`Lookup::Absent`] only for objects that are known not to exist.
+///
+/// # Examples
+/// `cache` is an [`Inventory`](crate::Inventory) in which 10.0.0.7 is allocated to the pod
+/// `shop/web-0`. The cache has other pods, but not that pod. Only [`Verdict::Leaked`] means a leak,
+/// and even a leak must [wait](crate::schedule) and be confirmed before its address is released.
+///
+/// ```
+/// use ipam_accounting::inventory::{Completeness, Trust};
+/// use ipam_accounting::judge::{Leak, Unknown};
+/// use ipam_accounting::{Verdict, judge};
+///
+/// # use ipam_accounting::facts::{Attrs, EntryFingerprint, Lookup, PodFacts};
+/// # use ipam_accounting::inventory::{BlockFacts, BlockOwner, EntryFacts, Inventory};
+/// # let owner = [("namespace", "shop"), ("pod", "web-0"), ("node", "node-1")];
+/// # let owner: Attrs = owner.map(|(key, value)| (key.into(), value.into())).into();
+/// # let mut cache = Inventory::new();
+/// # cache.put_block(&BlockFacts {
+/// #     cidr: "10.0.0.0/26".parse()?,
+/// #     seq: 2,
+/// #     revision: "1",
+/// #     owner: BlockOwner::Host("node-1"),
+/// #     claim_time: None,
+/// #     entries: vec![EntryFacts {
+/// #         handle: Some("sandbox-1"),
+/// #         active: &owner,
+/// #         alternate: &Attrs::new(),
+/// #         released_at: None,
+/// #         fingerprint: EntryFingerprint::of(&owner),
+/// #     }],
+/// #     allocated: vec![(7, 0, 1)],
+/// #     free: &[],
+/// # });
+/// # cache.put_pod("shop", "web-1", Lookup::Seen(PodFacts {
+/// #     node: None,
+/// #     ips: Default::default(),
+/// #     reported: false,
+/// #     host_network: false,
+/// #     finished: None,
+/// #     finished_from: None,
+/// #     primary: 0,
+/// #     unclear: false,
+/// #     created: None,
+/// #     mirror: false,
+/// #     sandbox: None,
+/// # }));
+/// let (_, block, slot) = cache.allocations_at("10.0.0.7".parse()?).next().expect("allocated");
+/// let allocation = cache.allocation(block, slot);
+///
+/// // A missing pod proves nothing while the cache may lack some pods.
+/// assert_eq!(judge(&allocation, &cache), Verdict::Unknown(Unknown::PodUnsure));
+///
+/// // Set this only after the list of all pods has been read without an error.
+/// let completeness = Completeness { pods: Trust::Full, not_if_empty: true, ..Default::default() };
+/// cache.set_completeness(completeness);
+/// assert_eq!(judge(&allocation, &cache), Verdict::Leaked(Leak::PodGone));
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 pub fn judge(allocation: &Allocation, evidence: &impl Evidence) -> Verdict {
     let Allocation {
         ip, class, node, ..

@@ -114,6 +114,32 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// * [`Error::InvalidConfig`] if the stored configuration is invalid.
     /// * [`Error::Store`] if a read failed or a write was refused.
     /// * [`Error::UnknownOutcome`] if a write may have taken effect.
+    ///
+    /// # Examples
+    /// The node has the block 10.0.0.0/26, in which the handle `web` has an address. With
+    /// `must_be_empty`, the node keeps the block until that address is released:
+    ///
+    /// ```
+    /// use ipam::affinity::{AffinityRelease, ReleaseConditions};
+    /// use ipam::{Error, HandleId, Owner};
+    ///
+    /// # let lab = ipam_lab::Lab::new(&["10.0.0.0/24"], &["node-1"]);
+    /// # let ipam = &lab.ipam;
+    /// # futures::executor::block_on(async {
+    /// # let ip = "10.0.0.7".parse()?;
+    /// # ipam.assign_ip(&ipam::AssignIp::new(ip, "node-1").handle("web")).await?;
+    /// let owner = Owner::Host("node-1".into());
+    /// let block = "10.0.0.0/26".parse()?;
+    /// let if_empty = ReleaseConditions { must_be_empty: true, ..Default::default() };
+    /// let refused = ipam.release_block_affinity(&owner, block, if_empty.clone()).await;
+    /// assert_eq!(refused, Err(Error::NotEmpty(block)));
+    ///
+    /// ipam.release_by_handle(&HandleId::new("web")).await?;
+    /// let released = ipam.release_block_affinity(&owner, block, if_empty).await?;
+    /// assert_eq!(released, AffinityRelease::Block);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// # }).unwrap();
+    /// ```
     pub async fn release_block_affinity(
         &self,
         owner: &Owner,
@@ -332,6 +358,31 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// # Errors
     /// Returns an error if the host name is invalid, or if the configuration, affinities or blocks
     /// cannot be read; nothing was written then. Failures of single blocks are in the result.
+    ///
+    /// # Examples
+    /// The node has an address in the block 10.0.0.0/26, and none in the block 10.0.0.64/26:
+    ///
+    /// ```
+    /// use ipam::Error;
+    /// use ipam::affinity::AffinityRelease;
+    ///
+    /// # let lab = ipam_lab::Lab::new(&["10.0.0.0/24"], &["node-1"]);
+    /// # let ipam = &lab.ipam;
+    /// # futures::executor::block_on(async {
+    /// # let ip = "10.0.0.7".parse()?;
+    /// # ipam.assign_ip(&ipam::AssignIp::new(ip, "node-1").handle("web")).await?;
+    /// # ipam.claim_affinity("10.0.0.64/26".parse()?, "node-1").await?;
+    /// let used = "10.0.0.0/26".parse()?;
+    /// let empty = "10.0.0.64/26".parse()?;
+    /// let release = ipam.release_host("node-1", true).await?;
+    /// assert!(!release.complete());
+    /// assert_eq!(
+    ///     release.blocks,
+    ///     [(used, Err(Error::NotEmpty(used))), (empty, Ok(AffinityRelease::Block))]
+    /// );
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// # }).unwrap();
+    /// ```
     pub async fn release_host(
         &self,
         host: &str,

@@ -61,6 +61,31 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// assigned an address, or after a write that may have done so, the result is `Ok`. The error is
     /// then in [`FamilyAssignment::stopped`], and the uncertain addresses are in
     /// [`FamilyAssignment::unknown`].
+    ///
+    /// # Examples
+    /// The pool 10.0.0.0/30 has four addresses, so the second request gets none:
+    ///
+    /// ```
+    /// use ipam::{AutoAssign, Family, Use};
+    ///
+    /// # let lab = ipam_lab::Lab::new(&["10.0.0.0/30@30"], &["node-1"]);
+    /// # let ipam = &lab.ipam;
+    /// # futures::executor::block_on(async {
+    /// let request = AutoAssign::new("node-1", Use::Workload).v4(4).handle("first");
+    /// let assigned = ipam.auto_assign(&request).await?.v4.expect("IPv4 was requested");
+    /// if let Some(reason) = assigned.shortfall(Family::V4) {
+    ///     // The handle may hold some addresses, which the caller must use or release.
+    ///     return Err(reason.into());
+    /// }
+    /// assert_eq!(assigned.ips[0].to_string(), "10.0.0.0/30");
+    ///
+    /// let request = AutoAssign::new("node-1", Use::Workload).v4(1).handle("second");
+    /// let assigned = ipam.auto_assign(&request).await?.v4.expect("IPv4 was requested");
+    /// assert!(assigned.ips.is_empty() && assigned.stopped.is_none());
+    /// assert!(assigned.shortfall(Family::V4).is_some());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// # }).unwrap();
+    /// ```
     pub async fn auto_assign(&self, args: &AutoAssign) -> Result<Assigned, Error> {
         args.check()?;
         let mut handover = FamilyHandover::default();

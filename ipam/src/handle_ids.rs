@@ -30,6 +30,14 @@ pub enum Tunnel {
 
 /// Returns the handle id of a pod sandbox: `<network>.<container id>`. An empty network is the
 /// default one, `k8s-pod-network`.
+///
+/// # Examples
+/// ```
+/// use ipam::handle_ids;
+///
+/// assert_eq!(handle_ids::pod("", "0123ab"), "k8s-pod-network.0123ab");
+/// assert_eq!(handle_ids::pod("storage", "0123ab"), "storage.0123ab");
+/// ```
 pub fn pod(network: &str, container_id: &str) -> String {
     format!("{}.{container_id}", network_or_default(network))
 }
@@ -89,6 +97,20 @@ impl NetworkTooLong {
 ///
 /// # Errors
 /// The name of the network leaves no room for the VM.
+///
+/// # Examples
+/// The id does not depend on a pod, so a VM keeps its handle when it migrates:
+///
+/// ```
+/// use ipam::handle_ids;
+///
+/// assert_eq!(handle_ids::vm("", "shop", "db")?, "k8s-pod-network.vmi.shop.db");
+///
+/// // A long name is replaced by a hash, so the id does not always contain the name of the VM.
+/// let name = "db".repeat(60);
+/// assert!(!handle_ids::vm("", "shop", &name)?.contains(&name));
+/// # Ok::<(), handle_ids::NetworkTooLong>(())
+/// ```
 pub fn vm(network: &str, namespace: &str, vm: &str) -> Result<String, NetworkTooLong> {
     let network = network_or_default(network);
     let prefix = format!("{network}.vmi.");

@@ -335,6 +335,23 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// # Errors
     /// [`Error::InvalidConfig`] if the stored configuration is not valid; [`Error::Store`] if it
     /// cannot be read.
+    ///
+    /// # Examples
+    /// A store without a configuration has the defaults. A stored limit of 0 means the default
+    /// limit, so read the limit with [`Config::block_limit`]:
+    ///
+    /// ```
+    /// use ipam::Config;
+    ///
+    /// # let lab = ipam_lab::Lab::new(&["10.0.0.0/24"], &["node-1"]);
+    /// # let ipam = &lab.ipam;
+    /// # futures::executor::block_on(async {
+    /// let config = ipam.get_config().await?;
+    /// assert_eq!(config, Config::default());
+    /// assert_eq!((config.max_blocks_per_host, config.block_limit()), (0, 20));
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// # }).unwrap();
+    /// ```
     pub async fn get_config(&self) -> Result<Config, Error> {
         let row = Table::<model::ConfigKind>::get(&self.store, &()).await?;
         let mut config = row.map_or_else(Config::default, |r| r.value);

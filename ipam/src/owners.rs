@@ -170,7 +170,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     ///
     /// ```
     /// use ipam::owners::{OwnerRef, OwnerUpdate};
-    /// use ipam::{AssignIp, Attrs};
+    /// use ipam::{AssignIp, Attrs, Error};
     ///
     /// # let lab = ipam_lab::Lab::new(&["10.0.0.0/24"], &["node-1"]);
     /// # let ipam = &lab.ipam;
@@ -190,7 +190,8 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// assert_eq!((after.active, after.seq), (pod("target"), before.seq));
     ///
     /// // The precondition no longer holds.
-    /// assert!(ipam.set_owner_attributes(ip, "vm", &update).await.is_err());
+    /// let refused = ipam.set_owner_attributes(ip, "vm", &update).await;
+    /// assert!(matches!(refused, Err(Error::OtherOwner(..))));
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// # }).unwrap();
     /// ```
@@ -264,6 +265,35 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     ///
     /// If the count of the new handle stays too high after a failure, [`Error::HandleBehind`] wraps
     /// the error. [`Error::class`] returns the class of the wrapped error.
+    ///
+    /// # Examples
+    /// The pod `shop/web-0` owns the address `ip`, and keeps the address for a new sandbox:
+    ///
+    /// ```
+    /// use ipam::Error;
+    /// use ipam::owners::OwnerRef;
+    ///
+    /// # let lab = ipam_lab::Lab::new(&["10.0.0.0/24"], &["node-1"]);
+    /// # let ipam = &lab.ipam;
+    /// # futures::executor::block_on(async {
+    /// # let ip = "10.0.0.7".parse()?;
+    /// # let attrs = [("namespace".into(), "shop".into()), ("pod".into(), "web-0".into())];
+    /// # let request = ipam::AssignIp::new(ip, "node-1").handle("sandbox-1").attrs(attrs.into());
+    /// # ipam.assign_ip(&request).await?;
+    /// let owner = OwnerRef { namespace: "shop".into(), name: "web-0".into() };
+    /// if let Some(warning) = ipam.move_ip_to_handle(ip, "sandbox-2", &owner, None).await? {
+    ///     eprintln!("the address has moved, but a handle needs a repair: {warning}");
+    /// }
+    /// assert_eq!(ipam.ips_by_handle("sandbox-2").await?, Some(vec![ip]));
+    /// assert_eq!(ipam.ips_by_handle("sandbox-1").await?, None);
+    ///
+    /// // Another pod cannot take the address.
+    /// let other = OwnerRef { namespace: "shop".into(), name: "web-1".into() };
+    /// let refused = ipam.move_ip_to_handle(ip, "sandbox-3", &other, None).await;
+    /// assert!(matches!(refused, Err(Error::OtherOwner(..))));
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// # }).unwrap();
+    /// ```
     pub async fn move_ip_to_handle(
         &self,
         ip: IpAddr,

@@ -103,6 +103,29 @@ pub struct Enabled {
 
 /// Returns the enabled pools of a family, sorted by name, without those that an overlapping pool
 /// masks.
+///
+/// # Examples
+/// The pool 10.0.0.0/16 is marked as allocatable. It masks the new pool 10.0.1.0/24, which is not
+/// marked yet:
+///
+/// ```
+/// use ipam::model::PoolKind;
+/// use ipam::{Family, Freshness, Table, pools};
+///
+/// # let lab = ipam_lab::Lab::new(&["10.0.0.0/16", "10.0.1.0/24"], &["node-1"]);
+/// # let ipam = &lab.ipam;
+/// # futures::executor::block_on(async {
+/// # lab.change_pool("10.0.0.0/16", |pool| pool.allocatable = ipam::model::Allocatable::True);
+/// let listing = Table::<PoolKind>::list(ipam.store(), &(), Freshness::Latest).await?;
+/// // A pool that cannot be decoded is not among the rows, although it may mask other pools.
+/// assert!(listing.undecodable.is_empty());
+///
+/// let enabled = pools::enabled(&listing.rows, Family::V4);
+/// let cidrs: Vec<_> = enabled.iter().map(|pool| pool.cidr.to_string()).collect();
+/// assert_eq!(cidrs, ["10.0.0.0/16"]);
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// # }).unwrap();
+/// ```
 pub fn enabled(pools: &[Row<PoolKind>], family: Family) -> Vec<Enabled> {
     let parsed = enabled_rows(pools, family).map(|(row, cidr)| Enabled {
         name: row.key.clone(),
@@ -253,6 +276,33 @@ impl QualifiedPools {
 
     /// Returns whether the request may use a block, that is, whether a qualified pool contains its
     /// base address.
+    ///
+    /// # Examples
+    /// `rows` holds the pool 10.0.0.0/24, which selects all nodes, and the pool 10.1.0.0/24, which
+    /// selects the nodes of zone `b`:
+    ///
+    /// ```
+    /// use ipam::pools::{PoolRequest, qualify};
+    /// use ipam::selector::Labels;
+    /// use ipam::{Family, Use};
+    ///
+    /// # let lab = ipam_lab::Lab::new(&["10.0.0.0/24", "10.1.0.0/24"], &[]);
+    /// # lab.change_pool("10.1.0.0/24", |pool| pool.node_selector = "zone == 'b'".into());
+    /// # let rows = lab.store.rows::<ipam::model::PoolKind>();
+    /// let request = PoolRequest {
+    ///     family: Family::V4,
+    ///     intended_use: Use::Workload.as_str(),
+    ///     named: &[],
+    ///     host: "node-1",
+    ///     node: &Labels::from([("zone".into(), "a".into())]),
+    ///     namespace: None,
+    ///     reserve: None,
+    /// };
+    /// let qualified = qualify(&rows, &request)?;
+    /// assert!(qualified.may_use("10.0.0.64/26".parse()?));
+    /// assert!(!qualified.may_use("10.1.0.64/26".parse()?));
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn may_use(&self, block: BlockCidr) -> bool {
         self.pools
             .iter()
@@ -412,7 +462,7 @@ fn unreadable(all: &[Row<PoolKind>]) -> impl Iterator<Item = (String, &'static s
     rows.map(|row| (row.key.clone(), "its CIDR is invalid"))
 }
 
-/// Determines the pools that a request may use.
+/// Determines the pools that a request may use. [`QualifiedPools::may_use`] has an example.
 ///
 /// # Errors
 /// See [`PoolError`].

@@ -15,6 +15,39 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// # Errors
     /// The configuration, the pools or the blocks could not be read. Errors are returned only
     /// before the first write; later failures are part of the report.
+    ///
+    /// # Examples
+    /// Pass the handle and the sequence number on which you based the decision. If the address `ip`
+    /// was allocated again in the meantime, the new allocation is kept:
+    ///
+    /// ```
+    /// use ipam::{AssignIp, Outcome, Release};
+    ///
+    /// # let lab = ipam_lab::Lab::new(&["10.0.0.0/24"], &["node-1"]);
+    /// # let ipam = &lab.ipam;
+    /// # futures::executor::block_on(async {
+    /// # let ip = "10.0.0.7".parse()?;
+    /// # ipam.assign_ip(&ipam::AssignIp::new(ip, "node-1").handle("web")).await?;
+    /// let seen = ipam.assignment_attributes(ip).await?;
+    /// let releases = [Release::exact(ip, seen.handle.as_deref(), seen.seq, Some(seen.block))];
+    /// let report = ipam.release_ips(&releases).await?;
+    /// for (ip, outcome) in &report.outcomes {
+    ///     match outcome {
+    ///         Outcome::Released | Outcome::AlreadyFree => {}
+    ///         Outcome::Stale(why) => eprintln!("{ip} was kept, so decide again: {why}"),
+    ///         Outcome::Failed(error) => eprintln!("{ip} was not released: {error}"),
+    ///         Outcome::Unknown(error) => eprintln!("{ip} may still be allocated: {error}"),
+    ///     }
+    /// }
+    /// assert_eq!(report.outcomes[&ip], Outcome::Released);
+    ///
+    /// // The same request does not release a later allocation, even one of the same handle.
+    /// ipam.assign_ip(&AssignIp::new(ip, "node-1").handle("web")).await?;
+    /// let report = ipam.release_ips(&releases).await?;
+    /// assert!(matches!(report.outcomes[&ip], Outcome::Stale(_)));
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// # }).unwrap();
+    /// ```
     pub async fn release_ips(&self, releases: &[Release]) -> Result<ReleaseReport, Error> {
         self.release_ips_with_handles(releases, &mut KnownHandles::default())
             .await

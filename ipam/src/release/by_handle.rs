@@ -34,6 +34,31 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// The handle does not exist, the datastore could not be read, or a block could not be changed
     /// ([`Error::InBlock`]). In the last case, the addresses in the other blocks are still
     /// released, and [`Error::Release`] lists them.
+    ///
+    /// # Examples
+    /// The handle `web` has the address `ip`. A caller that may repeat the release, as a CNI plugin
+    /// does, must accept [`Error::HandleNotFound`]:
+    ///
+    /// ```
+    /// use ipam::{Error, HandleId};
+    ///
+    /// # let lab = ipam_lab::Lab::new(&["10.0.0.0/24"], &["node-1"]);
+    /// # let ipam = &lab.ipam;
+    /// # futures::executor::block_on(async {
+    /// # let ip = "10.0.0.7".parse()?;
+    /// # ipam.assign_ip(&ipam::AssignIp::new(ip, "node-1").handle("web")).await?;
+    /// let handle = HandleId::new("web");
+    /// let released = ipam.release_by_handle(&handle).await?;
+    /// assert_eq!(released.ips, [ip]);
+    /// if let Some(reason) = released.behind {
+    ///     eprintln!("the count of {handle} stays too high until a repair: {reason}");
+    /// }
+    ///
+    /// let repeated = ipam.release_by_handle(&handle).await;
+    /// assert_eq!(repeated, Err(Error::HandleNotFound(handle)));
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// # }).unwrap();
+    /// ```
     pub async fn release_by_handle(&self, handle: &HandleId) -> Result<HandleRelease, Error> {
         let (config, pools, row) = try_join!(
             self.get_config(),

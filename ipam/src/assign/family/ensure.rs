@@ -20,6 +20,31 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// # Errors
     /// See [`Error`]. After an error for IPv4, IPv6 is not tried. After one for IPv6,
     /// [`Error::Claim`] names the IPv4 block.
+    ///
+    /// # Examples
+    /// A Windows host needs a block before its first pod starts. With strict affinity, which Windows
+    /// requires, the host claims a block once, and later calls return the same block:
+    ///
+    /// ```
+    /// use ipam::{EnsureBlock, Family, HostReserve};
+    ///
+    /// # let lab = ipam_lab::Lab::new(&["10.0.0.0/24"], &["node-1"]);
+    /// # let ipam = &lab.ipam;
+    /// # futures::executor::block_on(async {
+    /// # lab.strict(true);
+    /// let reserve = HostReserve {
+    ///     first: 3,
+    ///     last: 1,
+    ///     handle: "windows-reserved-ipam-handle".into(),
+    ///     note: "reserved by the host".into(),
+    /// };
+    /// let request = EnsureBlock::new("node-1").windows().family(Family::V4, reserve);
+    /// let block = ipam.ensure_block(&request).await?.v4.expect("IPv4 was requested");
+    /// assert_eq!(block.size(), 64);
+    /// assert_eq!(ipam.ensure_block(&request).await?.v4, Some(block));
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// # }).unwrap();
+    /// ```
     pub async fn ensure_block(&self, request: &EnsureBlock) -> Result<EnsuredBlocks, Error> {
         let EnsureBlock(args) = request;
         let wanted = |family: Family| args.reserve[family].is_some();
