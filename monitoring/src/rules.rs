@@ -160,7 +160,7 @@ alerts! {
          $labels.ippool }}."
         "The affected nodes can accept more pods, but have few or no addresses left for them. \
          When a node runs out, its new pods are stuck in ContainerCreating, even if the pool is \
-         not full. Run `ipamctl room` to see the nodes, the cause and the fix.";
+         not full. Run `ipamctl room --limit 0` to see the nodes, the cause and the fix.";
     IPAMNoRoomForNewNodes Info "15m"
         "M(ipam_ippool_new_node_room) == 0 and on (cluster, ippool) M(ipam_ippool_available) > 0"
         "A new node$cluster would not get any addresses from IP pool {{ $labels.ippool }}."
@@ -171,15 +171,15 @@ alerts! {
         "M(ipam_gc_leaks{state=\"due\"}) > 0"
         "Leaked addresses in IP pool {{ $labels.ippool }}$cluster are not being released."
         "{{ $value }} leaked [address is||addresses are] due for release but still allocated, so \
-         new pods cannot use [it||them]. Run `ipamctl check --only leaked` to list the leaks, and \
-         check the ipam-operator log for the cause.";
+         new pods cannot use [it||them]. Run `ipamctl check --only leaked --limit 0` to list the \
+         leaks, and check the ipam-operator log for the cause.";
     IPAMLeaksRecurring Info "6h"
         "sum without (ippool, reason, $replica) (increase(ipam_gc_reclamations_total{$sel, \
          reason=~\"pod.*\"}[1h])) > 10"
         "Pods$cluster keep leaking IP addresses."
         "Pods keep terminating without a CNI plugin call to release their addresses. \
          ipam-operator releases the leaked addresses, but cannot fix the cause. Run `ipamctl \
-         check --only leaked` to see which nodes are affected.";
+         check --only leaked --limit 0` to see which nodes are affected.";
     IPAMLeaksHigh Warning "15m"
         "sum without (ippool, state) \
          (M(ipam_gc_leaks{state!~\"opted[-_]out|handle[-_]held|node[-_]not[-_]ready|kept\"})) > 100 \
@@ -211,8 +211,8 @@ alerts! {
         "{{ $value }} IPAM [handle||handles]$cluster [has||have] leaked addresses that cannot be \
          released ({{ $labels.reason }})."
         "ipam-operator only releases all addresses of a handle together, and each affected handle \
-         has another address that is or may be in use. Run `ipamctl check --only leaked` to list \
-         the leaked addresses.";
+         has another address that is or may be in use. Run `ipamctl check --only leaked \
+         --limit 0` to list the leaked addresses.";
     IPAMDepartedNodesStuck Warning "2h"
         "M(ipam_departed_nodes{state=~\"due|in[-_]use|unknown|cooling\"}) > 0"
         "{{ $value }} deleted [node||nodes]$cluster still [has||have] blocks or addresses ({{ \
@@ -366,8 +366,8 @@ alerts! {
         "M(ipam_operator_condition{condition=\"Paused\"}) == 1"
         "ipam-operator$cluster is still paused."
         "The operator does not release leaked addresses while it is paused, so pools may fill up. \
-         Run `ipamctl check --only leaked` to review the leaks, then remove `paused` from \
-         your values file, and apply the file.";
+         Run `ipamctl check --only leaked --limit 0` to review the leaks, then remove `paused` \
+         from your values file, and apply the file.";
     IPAMOperatorRestarting Warning "5m"
         "changes(process_start_time_seconds{$sel}[1h]) > 3"
         "ipam-operator$cluster keeps restarting."
@@ -387,9 +387,9 @@ alerts! {
         "ipam-operator$cluster is not releasing leaked addresses on existing nodes."
         "ipam-operator inherits a leak grace period of 0 from Calico's \
          KubeControllersConfiguration. This value disables these releases, so pools may fill up. \
-         Run `ipamctl check --only leaked` to list the leaked addresses. In your values file, set \
-         `leakGracePeriod` under `config` and `gc` to at least Calico's previous period to release \
-         them, or to `0s` to keep them.";
+         Run `ipamctl check --only leaked --limit 0` to list the leaked addresses. In your values \
+         file, set `leakGracePeriod` under `config` and `gc` to at least Calico's previous period \
+         to release them, or to `0s` to keep them.";
     IPAMNoCollectorActive Warning "30m"
         "sum without (ippool, state) (M(ipam_gc_leaks{state=\"audit\"})) > 0 and on (cluster, \
          namespace) M(ipam_operator_condition{condition=\"OtherCollectorActive\"}) == 0 unless on \
@@ -397,8 +397,8 @@ alerts! {
         "Nothing is releasing leaked addresses$cluster."
         "{{ $value }} leaked [address is||addresses are] past the grace period, but ipam-operator \
          is in audit mode and Calico's garbage collection is off. An upgrade may have reset the \
-         mode. Run `ipamctl check --only leaked` to review the leaks, then set `mode: enforce` \
-         under `config` in your values file, or turn Calico's garbage collection back on.";
+         mode. Run `ipamctl check --only leaked --limit 0` to review the leaks, then set `mode: \
+         enforce` under `config` in your values file, or turn Calico's garbage collection back on.";
     // A replica that has not synced also exports 0 for `OtherCollectorActive`.
     IPAMOtherCollectorReturned Warning "5m"
         "M(ipam_operator_condition{condition=\"OtherCollectorActive\"}) == 1 and on (cluster, \

@@ -100,7 +100,7 @@ groups:
       severity: warning
   - alert: IPAMNodesLowOnRoom
     annotations:
-      description: The affected nodes can accept more pods, but have few or no addresses left for them. When a node runs out, its new pods are stuck in ContainerCreating, even if the pool is not full. Run `ipamctl room` to see the nodes, the cause and the fix.
+      description: The affected nodes can accept more pods, but have few or no addresses left for them. When a node runs out, its new pods are stuck in ContainerCreating, even if the pool is not full. Run `ipamctl room --limit 0` to see the nodes, the cause and the fix.
       runbook_url: docs/runbooks.md#ipamnodeslowonroom
       summary: '{{ $value }} {{ if eq $value 1.0 }}node{{ else }}nodes{{ end }}{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }} {{ if eq $value 1.0 }}is{{ else }}are{{ end }} running out of addresses from IP pool {{ $labels.ippool }}.'
     expr: max without (instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (ipam_ippool_nodes_low_on_room{job="ipam-operator"} or on (cluster, namespace) last_over_time(ipam_ippool_nodes_low_on_room{job="ipam-operator"}[2m])) > 0
@@ -118,7 +118,7 @@ groups:
       severity: info
   - alert: IPAMLeaksNotReclaimed
     annotations:
-      description: '{{ $value }} leaked {{ if eq $value 1.0 }}address is{{ else }}addresses are{{ end }} due for release but still allocated, so new pods cannot use {{ if eq $value 1.0 }}it{{ else }}them{{ end }}. Run `ipamctl check --only leaked` to list the leaks, and check the ipam-operator log for the cause.'
+      description: '{{ $value }} leaked {{ if eq $value 1.0 }}address is{{ else }}addresses are{{ end }} due for release but still allocated, so new pods cannot use {{ if eq $value 1.0 }}it{{ else }}them{{ end }}. Run `ipamctl check --only leaked --limit 0` to list the leaks, and check the ipam-operator log for the cause.'
       runbook_url: docs/runbooks.md#ipamleaksnotreclaimed
       summary: Leaked addresses in IP pool {{ $labels.ippool }}{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }} are not being released.
     expr: max without (instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (ipam_gc_leaks{job="ipam-operator", state="due"} or on (cluster, namespace) last_over_time(ipam_gc_leaks{job="ipam-operator", state="due"}[2m])) > 0
@@ -127,7 +127,7 @@ groups:
       severity: warning
   - alert: IPAMLeaksRecurring
     annotations:
-      description: Pods keep terminating without a CNI plugin call to release their addresses. ipam-operator releases the leaked addresses, but cannot fix the cause. Run `ipamctl check --only leaked` to see which nodes are affected.
+      description: Pods keep terminating without a CNI plugin call to release their addresses. ipam-operator releases the leaked addresses, but cannot fix the cause. Run `ipamctl check --only leaked --limit 0` to see which nodes are affected.
       runbook_url: docs/runbooks.md#ipamleaksrecurring
       summary: Pods{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }} keep leaking IP addresses.
     expr: sum without (ippool, reason, instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (increase(ipam_gc_reclamations_total{job="ipam-operator", reason=~"pod.*"}[1h])) > 10
@@ -163,7 +163,7 @@ groups:
       severity: warning
   - alert: IPAMHandlesHeld
     annotations:
-      description: ipam-operator only releases all addresses of a handle together, and each affected handle has another address that is or may be in use. Run `ipamctl check --only leaked` to list the leaked addresses.
+      description: ipam-operator only releases all addresses of a handle together, and each affected handle has another address that is or may be in use. Run `ipamctl check --only leaked --limit 0` to list the leaked addresses.
       runbook_url: docs/runbooks.md#ipamhandlesheld
       summary: '{{ $value }} IPAM {{ if eq $value 1.0 }}handle{{ else }}handles{{ end }}{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }} {{ if eq $value 1.0 }}has{{ else }}have{{ end }} leaked addresses that cannot be released ({{ $labels.reason }}).'
     expr: max without (instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (ipam_gc_held_handles{job="ipam-operator", reason!~"opted[-_]out"} or on (cluster, namespace) last_over_time(ipam_gc_held_handles{job="ipam-operator", reason!~"opted[-_]out"}[2m])) > 0
@@ -361,7 +361,7 @@ groups:
       severity: warning
   - alert: IPAMOperatorPaused
     annotations:
-      description: The operator does not release leaked addresses while it is paused, so pools may fill up. Run `ipamctl check --only leaked` to review the leaks, then remove `paused` from your values file, and apply the file.
+      description: The operator does not release leaked addresses while it is paused, so pools may fill up. Run `ipamctl check --only leaked --limit 0` to review the leaks, then remove `paused` from your values file, and apply the file.
       runbook_url: docs/runbooks.md#ipamoperatorpaused
       summary: ipam-operator{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }} is still paused.
     expr: max without (instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (ipam_operator_condition{job="ipam-operator", condition="Paused"} or last_over_time(ipam_operator_condition{job="ipam-operator", condition="Paused"}[2m])) == 1
@@ -388,7 +388,7 @@ groups:
       severity: warning
   - alert: IPAMReclaimingDisabled
     annotations:
-      description: ipam-operator inherits a leak grace period of 0 from Calico's KubeControllersConfiguration. This value disables these releases, so pools may fill up. Run `ipamctl check --only leaked` to list the leaked addresses. In your values file, set `leakGracePeriod` under `config` and `gc` to at least Calico's previous period to release them, or to `0s` to keep them.
+      description: ipam-operator inherits a leak grace period of 0 from Calico's KubeControllersConfiguration. This value disables these releases, so pools may fill up. Run `ipamctl check --only leaked --limit 0` to list the leaked addresses. In your values file, set `leakGracePeriod` under `config` and `gc` to at least Calico's previous period to release them, or to `0s` to keep them.
       runbook_url: docs/runbooks.md#ipamreclaimingdisabled
       summary: ipam-operator{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }} is not releasing leaked addresses on existing nodes.
     expr: max without (instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (ipam_operator_condition{job="ipam-operator", condition="ReclaimingDisabled"} or last_over_time(ipam_operator_condition{job="ipam-operator", condition="ReclaimingDisabled"}[2m])) == 1
@@ -397,7 +397,7 @@ groups:
       severity: warning
   - alert: IPAMNoCollectorActive
     annotations:
-      description: '{{ $value }} leaked {{ if eq $value 1.0 }}address is{{ else }}addresses are{{ end }} past the grace period, but ipam-operator is in audit mode and Calico''s garbage collection is off. An upgrade may have reset the mode. Run `ipamctl check --only leaked` to review the leaks, then set `mode: enforce` under `config` in your values file, or turn Calico''s garbage collection back on.'
+      description: '{{ $value }} leaked {{ if eq $value 1.0 }}address is{{ else }}addresses are{{ end }} past the grace period, but ipam-operator is in audit mode and Calico''s garbage collection is off. An upgrade may have reset the mode. Run `ipamctl check --only leaked --limit 0` to review the leaks, then set `mode: enforce` under `config` in your values file, or turn Calico''s garbage collection back on.'
       runbook_url: docs/runbooks.md#ipamnocollectoractive
       summary: Nothing is releasing leaked addresses{{ with or $labels.cluster $externalLabels.cluster }} in cluster {{ . }}{{ end }}.
     expr: sum without (ippool, state) (max without (instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (ipam_gc_leaks{job="ipam-operator", state="audit"} or on (cluster, namespace) last_over_time(ipam_gc_leaks{job="ipam-operator", state="audit"}[2m]))) > 0 and on (cluster, namespace) max without (instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (ipam_operator_condition{job="ipam-operator", condition="OtherCollectorActive"} or last_over_time(ipam_operator_condition{job="ipam-operator", condition="OtherCollectorActive"}[2m])) == 0 unless on (cluster) max without (instance, pod, container, endpoint, service, node, pod_template_hash, app_kubernetes_io_version, helm_sh_chart) (ipam_operator_mode{job="ipam-operator", mode="enforce"} or last_over_time(ipam_operator_mode{job="ipam-operator", mode="enforce"}[2m])) == 1
