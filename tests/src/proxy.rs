@@ -390,10 +390,11 @@ fn broken(start: &[u8]) -> Body {
     ]))
 }
 
+#[expect(clippy::disallowed_methods, reason = "the proxy is slow on purpose")]
 async fn delayed(State(shared): State<Shared>, request: Request) -> Response {
     let (trips, (latency, before)) = (shared.trips.clone(), *lock(&shared.trips));
     if !latency.is_zero() {
-        drop(tokio::time::timeout(latency, std::future::pending::<()>()).await);
+        tokio::time::sleep(latency).await;
     }
     let answer = pass(shared, request).await;
     let longest = &mut lock(&trips).1;

@@ -58,11 +58,12 @@ mod tests {
     use super::*;
 
     /// Returns what is reported of a request that takes so long, and is given up after a second.
+    #[expect(clippy::disallowed_methods, reason = "the clock is paused")]
     async fn reports(uri: &str, milliseconds: u64) -> Vec<Overdue> {
         let (sender, changes) = mpsc::channel();
         let listener: Listener = Arc::new(move |change| sender.send(change).expect("received"));
         let takes = Duration::from_millis(milliseconds);
-        let response = timeout(takes, std::future::pending::<()>());
+        let response = tokio::time::sleep(takes);
         let request = reported(Some(&listener), uri, response);
         let _ = timeout(Duration::from_secs(1), request).await;
         changes.try_iter().collect()

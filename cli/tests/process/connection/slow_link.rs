@@ -18,7 +18,6 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, copy};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Mutex;
 use tokio::task::JoinSet;
-use tokio::time::timeout;
 
 use crate::support::shell::{ipamctl, result};
 
@@ -56,10 +55,11 @@ impl Link {
         }
     }
 
+    #[expect(clippy::disallowed_methods, reason = "the link is slow on purpose")]
     async fn carry(&self, bytes: u64) {
         let _wire = self.wire.lock().await;
         let time = Duration::from_micros(8_000_000 * bytes / self.bits_per_second);
-        let _ = timeout(time, std::future::pending::<()>()).await;
+        tokio::time::sleep(time).await;
         self.received.fetch_add(bytes, Ordering::Relaxed);
     }
 

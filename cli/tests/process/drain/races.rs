@@ -1,7 +1,6 @@
 //! `drain` on a cluster in which a pod gets an address of the pool while it is read. The server is a
 //! mock on loopback.
 
-use std::future::pending;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
@@ -12,11 +11,19 @@ use http::Uri;
 use ipam::MonotonicClock;
 use ipam_tests::lab::cluster::Cluster;
 use serde_json::Value;
-use tokio::time::timeout;
 
 use crate::drain::{Workloads as _, drained};
 use crate::support::cluster::text;
 use crate::support::served::{quiet, response, run_against};
+
+/// Waits so that the lists that were requested at the same time are answered first.
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the server cannot know which other requests are on their way"
+)]
+async fn let_concurrent_lists_finish() {
+    tokio::time::sleep(Duration::from_millis(300)).await;
+}
 
 /// Runs `drain` on a cluster in which a pod starts in the pool, just before a list of blocks for
 /// whose number `starts` holds. Returns the remedies and the exit status.
@@ -28,8 +35,7 @@ async fn raced(
     let app = Router::new().fallback(move |uri: Uri| async move {
         let (before, lists, has_started) = &*state;
         if uri.path().ends_with("/ipamblocks") && starts(lists.fetch_add(1, SeqCst) + 1) {
-            // Lists that were requested at the same time are answered first.
-            drop(timeout(Duration::from_millis(300), pending::<()>()).await);
+            let_concurrent_lists_finish().await;
             has_started.store(true, SeqCst);
         }
         if has_started.load(SeqCst) {
