@@ -3,6 +3,12 @@
 //! The program sees only dumps. Its commands are applied to a store, pods get their addresses from
 //! the library, and the test's own record of who uses what decides whether a step did harm,
 //! and whether a cluster may be called healthy.
+//! The test fails on a command that it does not know.
+//! It follows `drain` where `doctor` refers to it, and for a random pool of healthy and broken
+//! clusters. A remedy that the model lacks counts as a step for a person.
+//! It also judges whether pods stay reachable. Add a rule to `reachability` only if a scenario of
+//! `tests/long/traffic` confirms the rule.
+//!
 //! `ADVICE_SEEDS=n` sets the number of clusters, and `ADVICE_FROM=n` the first seed.
 //! Run them with `tests/tools/nextest`, because a plain `cargo test` ignores the long tests.
 //!
