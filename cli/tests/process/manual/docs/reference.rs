@@ -80,7 +80,8 @@ fn paragraph(text: &str) -> String {
     }
 }
 
-/// Returns the help of a command in Markdown, which only names the `shared` options.
+/// Returns the help of a command in Markdown, which only names the `shared` options. The examples
+/// are omitted, because `--help` and the guides have them.
 fn section(command: &Command, shared: &[String]) -> String {
     let about = command.get_about().expect("a description");
     let usage = command.clone().render_usage();
@@ -88,10 +89,12 @@ fn section(command: &Command, shared: &[String]) -> String {
 
     let details = command.get_after_long_help().or(command.get_after_help());
     let details = details.map(ToString::to_string).unwrap_or_default();
-    let (examples, details): (Vec<&str>, Vec<&str>) = details
-        .split_terminator("\n\n")
-        .partition(|text| text.starts_with("Examples:"));
-    parts.extend(details.into_iter().map(paragraph));
+    parts.extend(
+        details
+            .split_terminator("\n\n")
+            .filter(|text| !text.starts_with("Examples:"))
+            .map(paragraph),
+    );
 
     let (common, own): (Vec<&Arg>, Vec<&Arg>) =
         options(command).partition(|arg| shared.contains(&row(arg)));
@@ -104,7 +107,6 @@ fn section(command: &Command, shared: &[String]) -> String {
         let names = names.join("`, `--");
         parts.push(format!("[Shared options](#shared-options): `--{names}`.\n"));
     }
-    parts.extend(examples.into_iter().map(paragraph));
     parts.join("\n")
 }
 
