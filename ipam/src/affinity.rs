@@ -140,6 +140,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// # }).unwrap();
     /// ```
+    #[doc(alias = "ReleaseBlockAffinity")]
     pub async fn release_block_affinity(
         &self,
         owner: &Owner,
@@ -335,6 +336,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     ///
     /// # Errors
     /// See [`release_host`](Self::release_host).
+    #[doc(alias = "RemoveIPAMHost")]
     pub async fn remove_host(&self, host: &str) -> Result<HostRelease, Error> {
         self.release_host(host, false).await
     }
@@ -383,6 +385,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// # }).unwrap();
     /// ```
+    #[doc(alias = "ReleaseHostAffinities")]
     pub async fn release_host(
         &self,
         host: &str,

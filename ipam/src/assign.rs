@@ -86,6 +86,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// # }).unwrap();
     /// ```
+    #[doc(alias = "AutoAssign")]
     pub async fn auto_assign(&self, args: &AutoAssign) -> Result<Assigned, Error> {
         args.check()?;
         let mut handover = FamilyHandover::default();

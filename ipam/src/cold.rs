@@ -57,6 +57,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// # }).unwrap();
     /// ```
+    #[doc(alias = "GarbageCollectColdIPs")]
     pub async fn collect_cold(&self, config: &Config, cidr: BlockCidr) -> Result<Collected, Error> {
         let done = modify::<BlockKind, _, _, Infallible, _>(&self.store, &cidr, |row| {
             let Some(row) = row else {

@@ -38,6 +38,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// # }).unwrap();
     /// ```
+    #[doc(alias = "SetIPAMConfig")]
     pub async fn set_config(&self, config: &Config) -> Result<(), Error> {
         config.validate().map_err(Error::InvalidConfig)?;
         match self.stored_config().await? {

@@ -27,9 +27,11 @@ pub enum Error {
     InvalidArgument(String),
     /// The stored IPAM configuration breaks a rule between its fields.
     #[error("the IPAM configuration is not valid: {0}")]
+    #[doc(alias = "IPAMConfigConflictError")]
     InvalidConfig(String),
     /// Windows hosts need strict affinity.
     #[error("strict affinity is required on Windows, and strictAffinity is false")]
+    #[doc(alias = "ErrStrictAffinity")]
     StrictAffinityRequired,
     /// No pool qualifies for the request.
     #[error(transparent)]
@@ -79,6 +81,7 @@ pub enum Error {
     #[error(
         "need to allocate an IPAM block but could not: limit of {} reached for this node", quantity(.0, "block", "blocks")
     )]
+    #[doc(alias = "ErrBlockLimit")]
     BlockLimit(u32),
     /// The host's own blocks have no free address, and new blocks are disabled.
     #[error("no free address in the host's blocks, and autoAllocateBlocks is false")]
@@ -116,6 +119,7 @@ pub enum Error {
     OtherAlternateOwner(IpAddr),
     /// Another client changed the object after it was read. Nothing was written.
     #[error("the object was changed by another client")]
+    #[doc(alias = "ErrorResourceUpdateConflict")]
     Conflict,
     /// Other clients were faster in every attempt.
     #[error("other clients changed the object in each of {RETRIES} attempts")]

@@ -38,6 +38,7 @@ pub enum Tunnel {
 /// assert_eq!(handle_ids::pod("", "0123ab"), "k8s-pod-network.0123ab");
 /// assert_eq!(handle_ids::pod("storage", "0123ab"), "storage.0123ab");
 /// ```
+#[doc(alias = "PodHandleID")]
 pub fn pod(network: &str, container_id: &str) -> String {
     format!("{}.{container_id}", network_or_default(network))
 }
@@ -111,6 +112,7 @@ impl NetworkTooLong {
 /// assert!(!handle_ids::vm("", "shop", &name)?.contains(&name));
 /// # Ok::<(), handle_ids::NetworkTooLong>(())
 /// ```
+#[doc(alias = "CreateVMHandleID")]
 pub fn vm(network: &str, namespace: &str, vm: &str) -> Result<String, NetworkTooLong> {
     let network = network_or_default(network);
     let prefix = format!("{network}.vmi.");

@@ -352,6 +352,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// # }).unwrap();
     /// ```
+    #[doc(alias = "GetIPAMConfig")]
     pub async fn get_config(&self) -> Result<Config, Error> {
         let row = Table::<model::ConfigKind>::get(&self.store, &()).await?;
         let mut config = row.map_or_else(Config::default, |r| r.value);

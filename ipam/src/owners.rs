@@ -195,6 +195,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// # }).unwrap();
     /// ```
+    #[doc(alias = "SetOwnerAttributes")]
     pub async fn set_owner_attributes(
         &self,
         ip: IpAddr,
@@ -294,6 +295,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// # }).unwrap();
     /// ```
+    #[doc(alias = "MoveIPToHandle")]
     pub async fn move_ip_to_handle(
         &self,
         ip: IpAddr,

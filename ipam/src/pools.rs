@@ -126,6 +126,7 @@ pub struct Enabled {
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// # }).unwrap();
 /// ```
+#[doc(alias = "GetEnabledPools")]
 pub fn enabled(pools: &[Row<PoolKind>], family: Family) -> Vec<Enabled> {
     let parsed = enabled_rows(pools, family).map(|(row, cidr)| Enabled {
         name: row.key.clone(),
@@ -303,6 +304,8 @@ impl QualifiedPools {
     /// assert!(!qualified.may_use("10.1.0.64/26".parse()?));
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
+    #[doc(alias = "MayUse")]
+    #[doc(alias = "PoolClaim.MayUse")]
     pub fn may_use(&self, block: BlockCidr) -> bool {
         self.pools
             .iter()

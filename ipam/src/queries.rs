@@ -91,6 +91,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     ///
     /// # Errors
     /// Returns an error if the handle cannot be read.
+    #[doc(alias = "IPsByHandle")]
     pub async fn ips_by_handle(&self, handle: &str) -> Result<Option<Vec<IpAddr>>, StoreError> {
         let found = self.readable_ips(handle).await?;
         Ok(found.map(|addresses| addresses.ips))
@@ -134,6 +135,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// # Errors
     /// Returns an error if the address is not allocated or is in its cooldown, or if the store
     /// fails.
+    #[doc(alias = "GetAssignmentAttributes")]
     pub async fn assignment_attributes(&self, ip: IpAddr) -> Result<Assignment, Error> {
         let (config, row) = try_join!(self.get_config(), self.block_of(ip))?;
         let row = row.ok_or(Error::NotAssigned(ip))?;
@@ -178,6 +180,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// # }).unwrap();
     /// ```
+    #[doc(alias = "GetUtilization")]
     pub async fn utilization(&self, wanted: &[&str]) -> Result<Vec<PoolUtilization>, StoreError> {
         let (pools, reservations, blocks) = try_join!(
             Table::<PoolKind>::list(&self.store, &(), Freshness::Latest),
@@ -307,6 +310,7 @@ pub(crate) fn check_decodable(rows: &Listing<ReservationKind>) -> Result<(), Sto
 /// assert_eq!(reserved_in("10.0.0.0/24".parse()?, &reservations), 16);
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
+#[doc(alias = "NumReservedIPsInCIDR")]
 pub fn reserved_in<'a>(
     cidr: IpNet,
     reservations: impl IntoIterator<Item = &'a Reservation>,

@@ -58,6 +58,7 @@ pub enum Outcome {
     /// The address was already free or in its cooldown.
     AlreadyFree,
     /// The allocation has changed since the caller read it. Read it again before deciding again.
+    #[doc(alias = "ErrorBadSequenceNumber")]
     Stale(Stale),
     /// The block could not be changed. Nothing was written.
     Failed(Error),

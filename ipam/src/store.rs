@@ -37,6 +37,7 @@ pub use crate::row::{Extra, Kind, Revision, Row, Uid};
 pub enum StoreError {
     /// The row has changed since it was read. Nothing was written.
     #[error("the object has changed since it was read")]
+    #[doc(alias = "ErrorResourceUpdateConflict")]
     Conflict,
     /// A row of this key exists, perhaps a half-deleted one. Nothing was written.
     #[error("the object already exists")]

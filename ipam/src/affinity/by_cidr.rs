@@ -90,6 +90,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// # Errors
     /// See [`Error`]. Nothing is claimed if more than 1 024 blocks would have to be created, or if
     /// a block of another size or an undecodable block is in the way.
+    #[doc(alias = "ClaimAffinity")]
     pub async fn claim_affinity(&self, cidr: IpNet, host: &str) -> Result<ClaimedBlocks, Error> {
         check_host(host)?;
         let (range, blocks) = self.read_claimable(cidr).await?;
@@ -184,6 +185,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     ///
     /// After a block that cannot be released, such as one that is not empty although
     /// `must_be_empty` is set, the others are still released, and the first error is returned.
+    #[doc(alias = "ReleaseAffinity")]
     pub async fn release_affinity(
         &self,
         cidr: IpNet,
@@ -244,6 +246,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// See [`Error`]. After a block that cannot be released, the others are still released, and the
     /// first error is returned. An object that cannot be decoded and may belong to the pool is an
     /// error, too.
+    #[doc(alias = "ReleasePoolAffinities")]
     pub async fn release_pool_affinities(&self, pool: IpNet) -> Result<(), Error> {
         let inside = |block: BlockCidr| pool.contains(&block.net().network());
         for _ in 0..RETRIES {
@@ -278,6 +281,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// Returns an error if the host name is invalid, the affinities cannot be listed, or an
     /// affinity cannot be written. After a failed write the other affinities are still updated, and
     /// the first error is returned.
+    #[doc(alias = "UpgradeHost")]
     pub async fn upgrade_host(&self, host: &str) -> Result<usize, Error> {
         check_host(host)?;
         let rows = self.list_affinities(AffinitySelection::NotIndexed).await?;

@@ -54,6 +54,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// # }).unwrap();
     /// ```
+    #[doc(alias = "AssignIP")]
     pub async fn assign_ip(&self, args: &AssignIp) -> Result<Option<String>, Error> {
         check_host(&args.host)?;
         if let Some(handle) = &args.handle {

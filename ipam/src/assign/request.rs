@@ -236,6 +236,7 @@ pub struct EnsuredBlocks {
 
 /// A request for a given address. Create one with [`AssignIp::new`] and add the optional parts.
 #[derive(Clone, Debug)]
+#[doc(alias = "AssignIPArgs")]
 pub struct AssignIp {
     pub(super) ip: IpAddr,
     pub(super) host: String,

@@ -44,6 +44,7 @@ pub struct ReleaseOption {
 pub enum Stale {
     /// The allocation has another sequence number.
     #[error("the sequence number of the allocation is {stored}, not {expected}")]
+    #[doc(alias = "ErrorBadSequenceNumber")]
     Sequence {
         /// Sequence number in the block.
         stored: i64,

@@ -12,6 +12,7 @@ use crate::error::ErrorClass;
 pub enum PoolError {
     /// No enabled pool of the family has large enough blocks, or none allows the intended use.
     #[error("cannot find a qualified pool: {0}")]
+    #[doc(alias = "ErrNoQualifiedPool")]
     NoQualifiedPool(String),
     /// A requested pool does not exist, is not enabled, or has blocks too small for the host's
     /// reservation.

@@ -48,6 +48,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// # }).unwrap();
     /// ```
+    #[doc(alias = "ReleaseIPs")]
     pub async fn release_ips(&self, releases: &[Release]) -> Result<ReleaseReport, Error> {
         self.release_ips_with_handles(releases, &mut KnownHandles::default())
             .await

@@ -59,6 +59,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// # }).unwrap();
     /// ```
+    #[doc(alias = "ReleaseByHandle")]
     pub async fn release_by_handle(&self, handle: &HandleId) -> Result<HandleRelease, Error> {
         let (config, pools, row) = try_join!(
             self.get_config(),

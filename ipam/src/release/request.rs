@@ -9,6 +9,7 @@ use crate::ids::{BlockCidr, HandleId};
 
 /// An allocation to release, with the conditions for its release.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[doc(alias = "ReleaseOptions")]
 pub struct Release {
     pub(super) option: ReleaseOption,
     pub(super) block: Option<BlockCidr>,

@@ -38,6 +38,7 @@ mod simulation {
 
 /// The documentation and the source code themselves.
 mod repository {
+    mod aliases;
     mod docs;
     mod links;
     mod releases;

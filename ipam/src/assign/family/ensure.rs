@@ -45,6 +45,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// # }).unwrap();
     /// ```
+    #[doc(alias = "EnsureBlock")]
     pub async fn ensure_block(&self, request: &EnsureBlock) -> Result<EnsuredBlocks, Error> {
         let EnsureBlock(args) = request;
         let wanted = |family: Family| args.reserve[family].is_some();
