@@ -1,7 +1,8 @@
 //! Claims and releases block affinities.
 //!
-//! Releasing an affinity releases no address that is in use. An empty block is deleted. A block
-//! that has addresses loses its owner, unless the caller requires the block to be empty.
+//! Releasing an affinity releases no address of a workload or tunnel. An empty block is deleted,
+//! even if it holds the reserved addresses of a Windows host. A block that has addresses loses its
+//! owner, unless the caller requires the block to be empty.
 //!
 //! # Which method to use
 //!

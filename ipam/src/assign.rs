@@ -52,6 +52,9 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// full. The addresses of an incomplete result stay allocated until the caller releases them,
     /// unless the request is [`AutoAssign::all_or_nothing`].
     ///
+    /// IPv6 is not attempted if IPv4 ends with an error, or falls short in an all-or-nothing
+    /// request. `v6` is then `None` although IPv6 was requested, so treat that as a shortfall.
+    ///
     /// Each address has the prefix length of its block, such as /26, unless
     /// [the handle already held it](FamilyAssignment::ips). Use [`IpNet::addr`](crate::IpNet::addr)
     /// to get the address alone.

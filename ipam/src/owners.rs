@@ -242,7 +242,8 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
 
     /// Moves an allocated address to another handle in a single write, so that the address is never
     /// unallocated and never in cooldown. `owner` must be its active owner. The allocation gets a
-    /// new sequence number.
+    /// new sequence number. Its attributes stay as they are, so update `node` and `timestamp` with
+    /// [`Self::set_owner_attributes`].
     ///
     /// Returns the handle whose count stays too high and the reason, if there is one. Index repair
     /// corrects the count later.

@@ -39,6 +39,9 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     ///         Outcome::Unknown(error) => eprintln!("{ip} may still be allocated: {error}"),
     ///     }
     /// }
+    /// for (handle, reason) in &report.handles_behind {
+    ///     eprintln!("the count of {handle} stays too high until a repair: {reason}");
+    /// }
     /// assert_eq!(report.outcomes[&ip], Outcome::Released);
     ///
     /// // The same request does not release a later allocation, even one of the same handle.
