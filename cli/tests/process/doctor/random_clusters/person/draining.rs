@@ -162,7 +162,11 @@ impl Person {
     /// one who intends the change would.
     fn act_without_command(&mut self, plan: &Value, description: &str) -> Result<(), Stop> {
         self.note(format!("    {description}"));
-        if description.contains(RUNBOOKS) {
+        // Of all runbooks, the model follows only the one for recreating a pod without a controller.
+        let is_modelled = |anchor: &str| {
+            description.contains("(no-controller)") && anchor.starts_with("#restarting-pods")
+        };
+        if !description.split(RUNBOOKS).skip(1).all(is_modelled) {
             return Err(Stop::Ends(Ending::StepForPerson));
         }
         for resident in residents(plan, description) {
