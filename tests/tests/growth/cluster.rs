@@ -20,6 +20,8 @@ pub const USED: Range<u32> = 4..10;
 const ALLOCATED: Range<u32> = 0..USED.end;
 const UNALLOCATED: u32 = USED.end;
 const CREATED: &str = "2024-01-01T00:00:00Z";
+/// Long enough before [`CREATED`] to prove that an allocation belongs to an earlier pod.
+const EARLIER: &str = "2000-01-01T00:00:00Z";
 const DEPARTED: &str = "departed";
 /// The handle of the tunnel addresses of that node.
 const TUNNELS: &str = "vxlan-tunnel-addr-departed";
@@ -71,6 +73,8 @@ pub struct Owner {
     pub handle: String,
     /// Whether the pod reports the address.
     reports: bool,
+    /// Time of the allocation.
+    timestamp: &'static str,
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -222,6 +226,7 @@ impl Cluster {
             node: self.node_of(block),
             handle: handle_of("k8s-pod-network", number),
             reports: !LEAKED.contains(&ordinal),
+            timestamp: CREATED,
         };
         let of_one_pod = |pod: &str, owner| Owner {
             namespace: "team-0".into(),
@@ -248,6 +253,7 @@ impl Cluster {
             (Shape::OnePod, 0..2) => owner = of_one_pod("running", owner),
             (Shape::OnePod, 2..4) => {
                 owner.handle = handle_of(&network, u32::MAX);
+                owner.timestamp = EARLIER;
                 owner = of_one_pod("running", owner);
             }
             (Shape::OnePod, 4..8) => {
@@ -271,7 +277,7 @@ impl Cluster {
             let secondary = match owner.handle.as_str() {
                 TUNNELS | "" => json!({"node": owner.node, "type": "vxlanTunnelAddress"}),
                 _ => json!({"namespace": owner.namespace, "pod": owner.pod, "node": owner.node,
-                    "timestamp": CREATED}),
+                    "timestamp": owner.timestamp}),
             };
             let handle = (!owner.handle.is_empty()).then_some(owner.handle);
             json!({"handle_id": handle, "secondary": secondary})
