@@ -52,7 +52,7 @@ spec:
               type: RuntimeDefault
           containers:
             - name: doctor
-              image: ipam-operator:0.1.12
+              image: ipam-operator:0.1.13
               command: [/usr/local/bin/ipamctl]
               args: [doctor, --output, wide]
               resources:

@@ -27,7 +27,7 @@ const OF_THE_CHART: &str = concat!(
     "helm.sh/chart in (ipam-operator-0.1.0,ipam-operator-0.1.1,ipam-operator-0.1.2,",
     "ipam-operator-0.1.3,ipam-operator-0.1.4,ipam-operator-0.1.5,ipam-operator-0.1.6,",
     "ipam-operator-0.1.7,ipam-operator-0.1.8,ipam-operator-0.1.9,ipam-operator-0.1.10,",
-    "ipam-operator-0.1.11,ipam-operator-",
+    "ipam-operator-0.1.11,ipam-operator-0.1.12,ipam-operator-",
     env!("CARGO_PKG_VERSION"),
     ")"
 );

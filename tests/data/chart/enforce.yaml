@@ -9,8 +9,8 @@ metadata:
     app.kubernetes.io/instance: ipam-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: ipam-operator
-    app.kubernetes.io/version: 0.1.12
-    helm.sh/chart: ipam-operator-0.1.12
+    app.kubernetes.io/version: 0.1.13
+    helm.sh/chart: ipam-operator-0.1.13
 automountServiceAccountToken: true
 
 ---
@@ -24,8 +24,8 @@ metadata:
     app.kubernetes.io/instance: ipam-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: ipam-operator
-    app.kubernetes.io/version: 0.1.12
-    helm.sh/chart: ipam-operator-0.1.12
+    app.kubernetes.io/version: 0.1.13
+    helm.sh/chart: ipam-operator-0.1.13
 data:
   config.yaml: |
     apiVersion: ipam-operator/v1
@@ -48,8 +48,8 @@ metadata:
     app.kubernetes.io/instance: ipam-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: ipam-operator
-    app.kubernetes.io/version: 0.1.12
-    helm.sh/chart: ipam-operator-0.1.12
+    app.kubernetes.io/version: 0.1.13
+    helm.sh/chart: ipam-operator-0.1.13
 rules:
   - apiGroups: [""]
     resources: [pods, nodes]
@@ -97,8 +97,8 @@ metadata:
     app.kubernetes.io/instance: ipam-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: ipam-operator
-    app.kubernetes.io/version: 0.1.12
-    helm.sh/chart: ipam-operator-0.1.12
+    app.kubernetes.io/version: 0.1.13
+    helm.sh/chart: ipam-operator-0.1.13
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -119,8 +119,8 @@ metadata:
     app.kubernetes.io/instance: ipam-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: ipam-operator
-    app.kubernetes.io/version: 0.1.12
-    helm.sh/chart: ipam-operator-0.1.12
+    app.kubernetes.io/version: 0.1.13
+    helm.sh/chart: ipam-operator-0.1.13
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -141,8 +141,8 @@ metadata:
     app.kubernetes.io/instance: ipam-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: ipam-operator
-    app.kubernetes.io/version: 0.1.12
-    helm.sh/chart: ipam-operator-0.1.12
+    app.kubernetes.io/version: 0.1.13
+    helm.sh/chart: ipam-operator-0.1.13
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -163,8 +163,8 @@ metadata:
     app.kubernetes.io/instance: ipam-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: ipam-operator
-    app.kubernetes.io/version: 0.1.12
-    helm.sh/chart: ipam-operator-0.1.12
+    app.kubernetes.io/version: 0.1.13
+    helm.sh/chart: ipam-operator-0.1.13
 spec:
   # Headless and with pods that are not ready, so that Prometheus scrapes every replica.
   clusterIP: None
@@ -188,8 +188,8 @@ metadata:
     app.kubernetes.io/instance: ipam-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: ipam-operator
-    app.kubernetes.io/version: 0.1.12
-    helm.sh/chart: ipam-operator-0.1.12
+    app.kubernetes.io/version: 0.1.13
+    helm.sh/chart: ipam-operator-0.1.13
 spec:
   replicas: 1
   revisionHistoryLimit: 10
@@ -205,8 +205,8 @@ spec:
         app.kubernetes.io/instance: ipam-operator
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: ipam-operator
-        app.kubernetes.io/version: 0.1.12
-        helm.sh/chart: ipam-operator-0.1.12
+        app.kubernetes.io/version: 0.1.13
+        helm.sh/chart: ipam-operator-0.1.13
       annotations:
         checksum/config: 8ab62b01ccc3f04a9a83a1a14e513eec65029dc956f7622fcd254c653c3c7c77
     spec:
@@ -273,7 +273,7 @@ spec:
               app.kubernetes.io/instance: ipam-operator
       containers:
         - name: ipam-operator
-          image: "ipam-operator:0.1.12"
+          image: "ipam-operator:0.1.13"
           imagePullPolicy: IfNotPresent
           args:
             - run
@@ -341,7 +341,7 @@ metadata:
   labels:
     app.kubernetes.io/component: helm-test
     app.kubernetes.io/instance: ipam-operator
-    helm.sh/chart: ipam-operator-0.1.12
+    helm.sh/chart: ipam-operator-0.1.13
     app.kubernetes.io/managed-by: Helm
   annotations:
     helm.sh/hook: test
@@ -391,7 +391,7 @@ spec:
       type: RuntimeDefault
   containers:
     - name: ready
-      image: "ipam-operator:0.1.12"
+      image: "ipam-operator:0.1.13"
       imagePullPolicy: IfNotPresent
       args:
         - healthcheck

@@ -9,8 +9,8 @@ metadata:
     app.kubernetes.io/instance: ipam-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: ipam-operator
-    app.kubernetes.io/version: 0.1.12
-    helm.sh/chart: ipam-operator-0.1.12
+    app.kubernetes.io/version: 0.1.13
+    helm.sh/chart: ipam-operator-0.1.13
 spec:
   maxUnavailable: 1
   unhealthyPodEvictionPolicy: AlwaysAllow
@@ -30,8 +30,8 @@ metadata:
     app.kubernetes.io/instance: ipam-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: ipam-operator
-    app.kubernetes.io/version: 0.1.12
-    helm.sh/chart: ipam-operator-0.1.12
+    app.kubernetes.io/version: 0.1.13
+    helm.sh/chart: ipam-operator-0.1.13
 automountServiceAccountToken: true
 
 ---
@@ -45,8 +45,8 @@ metadata:
     app.kubernetes.io/instance: ipam-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: ipam-operator
-    app.kubernetes.io/version: 0.1.12
-    helm.sh/chart: ipam-operator-0.1.12
+    app.kubernetes.io/version: 0.1.13
+    helm.sh/chart: ipam-operator-0.1.13
 data:
   config.yaml: |
     apiVersion: ipam-operator/v1
@@ -69,8 +69,8 @@ metadata:
     app.kubernetes.io/instance: ipam-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: ipam-operator
-    app.kubernetes.io/version: 0.1.12
-    helm.sh/chart: ipam-operator-0.1.12
+    app.kubernetes.io/version: 0.1.13
+    helm.sh/chart: ipam-operator-0.1.13
 rules:
   - apiGroups: [""]
     resources: [pods, nodes]
@@ -118,8 +118,8 @@ metadata:
     app.kubernetes.io/instance: ipam-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: ipam-operator
-    app.kubernetes.io/version: 0.1.12
-    helm.sh/chart: ipam-operator-0.1.12
+    app.kubernetes.io/version: 0.1.13
+    helm.sh/chart: ipam-operator-0.1.13
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -140,8 +140,8 @@ metadata:
     app.kubernetes.io/instance: ipam-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: ipam-operator
-    app.kubernetes.io/version: 0.1.12
-    helm.sh/chart: ipam-operator-0.1.12
+    app.kubernetes.io/version: 0.1.13
+    helm.sh/chart: ipam-operator-0.1.13
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -162,8 +162,8 @@ metadata:
     app.kubernetes.io/instance: ipam-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: ipam-operator
-    app.kubernetes.io/version: 0.1.12
-    helm.sh/chart: ipam-operator-0.1.12
+    app.kubernetes.io/version: 0.1.13
+    helm.sh/chart: ipam-operator-0.1.13
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -184,8 +184,8 @@ metadata:
     app.kubernetes.io/instance: ipam-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: ipam-operator
-    app.kubernetes.io/version: 0.1.12
-    helm.sh/chart: ipam-operator-0.1.12
+    app.kubernetes.io/version: 0.1.13
+    helm.sh/chart: ipam-operator-0.1.13
 spec:
   # Headless and with pods that are not ready, so that Prometheus scrapes every replica.
   clusterIP: None
@@ -209,8 +209,8 @@ metadata:
     app.kubernetes.io/instance: ipam-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: ipam-operator
-    app.kubernetes.io/version: 0.1.12
-    helm.sh/chart: ipam-operator-0.1.12
+    app.kubernetes.io/version: 0.1.13
+    helm.sh/chart: ipam-operator-0.1.13
 spec:
   replicas: 2
   revisionHistoryLimit: 10
@@ -229,8 +229,8 @@ spec:
         app.kubernetes.io/instance: ipam-operator
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: ipam-operator
-        app.kubernetes.io/version: 0.1.12
-        helm.sh/chart: ipam-operator-0.1.12
+        app.kubernetes.io/version: 0.1.13
+        helm.sh/chart: ipam-operator-0.1.13
       annotations:
         checksum/config: 08eec5883e4103c8d39ecaa420592c3f654c7c6d1d1d5012a6dee283073c1a6a
     spec:
@@ -298,7 +298,7 @@ spec:
               app.kubernetes.io/instance: ipam-operator
       containers:
         - name: ipam-operator
-          image: "ipam-operator:0.1.12"
+          image: "ipam-operator:0.1.13"
           imagePullPolicy: IfNotPresent
           args:
             - run
@@ -366,7 +366,7 @@ metadata:
   labels:
     app.kubernetes.io/component: helm-test
     app.kubernetes.io/instance: ipam-operator
-    helm.sh/chart: ipam-operator-0.1.12
+    helm.sh/chart: ipam-operator-0.1.13
     app.kubernetes.io/managed-by: Helm
   annotations:
     helm.sh/hook: test
@@ -415,7 +415,7 @@ spec:
       type: RuntimeDefault
   containers:
     - name: ready
-      image: "ipam-operator:0.1.12"
+      image: "ipam-operator:0.1.13"
       imagePullPolicy: IfNotPresent
       args:
         - healthcheck

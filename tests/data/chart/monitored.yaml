@@ -9,8 +9,8 @@ metadata:
     app.kubernetes.io/instance: ipam-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: ipam-operator
-    app.kubernetes.io/version: 0.1.12
-    helm.sh/chart: ipam-operator-0.1.12
+    app.kubernetes.io/version: 0.1.13
+    helm.sh/chart: ipam-operator-0.1.13
 spec:
   podSelector:
     matchLabels:
@@ -41,8 +41,8 @@ metadata:
     app.kubernetes.io/instance: ipam-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: ipam-operator
-    app.kubernetes.io/version: 0.1.12
-    helm.sh/chart: ipam-operator-0.1.12
+    app.kubernetes.io/version: 0.1.13
+    helm.sh/chart: ipam-operator-0.1.13
 spec:
   maxUnavailable: 1
   unhealthyPodEvictionPolicy: AlwaysAllow
@@ -62,8 +62,8 @@ metadata:
     app.kubernetes.io/instance: ipam-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: ipam-operator
-    app.kubernetes.io/version: 0.1.12
-    helm.sh/chart: ipam-operator-0.1.12
+    app.kubernetes.io/version: 0.1.13
+    helm.sh/chart: ipam-operator-0.1.13
 automountServiceAccountToken: true
 
 ---
@@ -77,8 +77,8 @@ metadata:
     app.kubernetes.io/instance: ipam-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: ipam-operator
-    app.kubernetes.io/version: 0.1.12
-    helm.sh/chart: ipam-operator-0.1.12
+    app.kubernetes.io/version: 0.1.13
+    helm.sh/chart: ipam-operator-0.1.13
 data:
   config.yaml: |
     apiVersion: ipam-operator/v1
@@ -103,8 +103,8 @@ metadata:
     app.kubernetes.io/instance: ipam-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: ipam-operator
-    app.kubernetes.io/version: 0.1.12
-    helm.sh/chart: ipam-operator-0.1.12
+    app.kubernetes.io/version: 0.1.13
+    helm.sh/chart: ipam-operator-0.1.13
 rules:
   - apiGroups: [""]
     resources: [pods, nodes]
@@ -152,8 +152,8 @@ metadata:
     app.kubernetes.io/instance: ipam-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: ipam-operator
-    app.kubernetes.io/version: 0.1.12
-    helm.sh/chart: ipam-operator-0.1.12
+    app.kubernetes.io/version: 0.1.13
+    helm.sh/chart: ipam-operator-0.1.13
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -174,8 +174,8 @@ metadata:
     app.kubernetes.io/instance: ipam-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: ipam-operator
-    app.kubernetes.io/version: 0.1.12
-    helm.sh/chart: ipam-operator-0.1.12
+    app.kubernetes.io/version: 0.1.13
+    helm.sh/chart: ipam-operator-0.1.13
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -196,8 +196,8 @@ metadata:
     app.kubernetes.io/instance: ipam-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: ipam-operator
-    app.kubernetes.io/version: 0.1.12
-    helm.sh/chart: ipam-operator-0.1.12
+    app.kubernetes.io/version: 0.1.13
+    helm.sh/chart: ipam-operator-0.1.13
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -218,8 +218,8 @@ metadata:
     app.kubernetes.io/instance: ipam-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: ipam-operator
-    app.kubernetes.io/version: 0.1.12
-    helm.sh/chart: ipam-operator-0.1.12
+    app.kubernetes.io/version: 0.1.13
+    helm.sh/chart: ipam-operator-0.1.13
 spec:
   # Headless and with pods that are not ready, so that Prometheus scrapes every replica.
   clusterIP: None
@@ -246,8 +246,8 @@ metadata:
     app.kubernetes.io/instance: ipam-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: ipam-operator
-    app.kubernetes.io/version: 0.1.12
-    helm.sh/chart: ipam-operator-0.1.12
+    app.kubernetes.io/version: 0.1.13
+    helm.sh/chart: ipam-operator-0.1.13
 spec:
   replicas: 2
   revisionHistoryLimit: 10
@@ -266,8 +266,8 @@ spec:
         app.kubernetes.io/instance: ipam-operator
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: ipam-operator
-        app.kubernetes.io/version: 0.1.12
-        helm.sh/chart: ipam-operator-0.1.12
+        app.kubernetes.io/version: 0.1.13
+        helm.sh/chart: ipam-operator-0.1.13
       annotations:
         checksum/config: 71371f9bf8cbcc522bc49b4db33c310d3aa03d19299da0844dfdbdfdf5ae4afa
     spec:
@@ -334,7 +334,7 @@ spec:
               app.kubernetes.io/instance: ipam-operator
       containers:
         - name: ipam-operator
-          image: "ipam-operator:0.1.12"
+          image: "ipam-operator:0.1.13"
           imagePullPolicy: IfNotPresent
           args:
             - run
@@ -406,8 +406,8 @@ metadata:
     app.kubernetes.io/instance: ipam-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: ipam-operator
-    app.kubernetes.io/version: 0.1.12
-    helm.sh/chart: ipam-operator-0.1.12
+    app.kubernetes.io/version: 0.1.13
+    helm.sh/chart: ipam-operator-0.1.13
 spec:
   namespaceSelector:
     matchNames: [ops]
@@ -436,7 +436,7 @@ metadata:
   labels:
     app.kubernetes.io/component: helm-test
     app.kubernetes.io/instance: ipam-operator
-    helm.sh/chart: ipam-operator-0.1.12
+    helm.sh/chart: ipam-operator-0.1.13
     app.kubernetes.io/managed-by: Helm
   annotations:
     helm.sh/hook: test
@@ -486,7 +486,7 @@ spec:
       type: RuntimeDefault
   containers:
     - name: ready
-      image: "ipam-operator:0.1.12"
+      image: "ipam-operator:0.1.13"
       imagePullPolicy: IfNotPresent
       args:
         - healthcheck

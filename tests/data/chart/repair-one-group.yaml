@@ -9,8 +9,8 @@ metadata:
     app.kubernetes.io/instance: ipam-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: ipam-operator
-    app.kubernetes.io/version: 0.1.12
-    helm.sh/chart: ipam-operator-0.1.12
+    app.kubernetes.io/version: 0.1.13
+    helm.sh/chart: ipam-operator-0.1.13
 spec:
   maxUnavailable: 1
   unhealthyPodEvictionPolicy: AlwaysAllow
@@ -30,8 +30,8 @@ metadata:
     app.kubernetes.io/instance: ipam-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: ipam-operator
-    app.kubernetes.io/version: 0.1.12
-    helm.sh/chart: ipam-operator-0.1.12
+    app.kubernetes.io/version: 0.1.13
+    helm.sh/chart: ipam-operator-0.1.13
 automountServiceAccountToken: true
 
 ---
@@ -45,8 +45,8 @@ metadata:
     app.kubernetes.io/instance: ipam-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: ipam-operator
-    app.kubernetes.io/version: 0.1.12
-    helm.sh/chart: ipam-operator-0.1.12
+    app.kubernetes.io/version: 0.1.13
+    helm.sh/chart: ipam-operator-0.1.13
 data:
   config.yaml: |
     apiVersion: ipam-operator/v1
@@ -72,8 +72,8 @@ metadata:
     app.kubernetes.io/instance: ipam-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: ipam-operator
-    app.kubernetes.io/version: 0.1.12
-    helm.sh/chart: ipam-operator-0.1.12
+    app.kubernetes.io/version: 0.1.13
+    helm.sh/chart: ipam-operator-0.1.13
 rules:
   - apiGroups: [""]
     resources: [pods, nodes]
@@ -121,8 +121,8 @@ metadata:
     app.kubernetes.io/instance: ipam-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: ipam-operator
-    app.kubernetes.io/version: 0.1.12
-    helm.sh/chart: ipam-operator-0.1.12
+    app.kubernetes.io/version: 0.1.13
+    helm.sh/chart: ipam-operator-0.1.13
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -143,8 +143,8 @@ metadata:
     app.kubernetes.io/instance: ipam-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: ipam-operator
-    app.kubernetes.io/version: 0.1.12
-    helm.sh/chart: ipam-operator-0.1.12
+    app.kubernetes.io/version: 0.1.13
+    helm.sh/chart: ipam-operator-0.1.13
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -165,8 +165,8 @@ metadata:
     app.kubernetes.io/instance: ipam-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: ipam-operator
-    app.kubernetes.io/version: 0.1.12
-    helm.sh/chart: ipam-operator-0.1.12
+    app.kubernetes.io/version: 0.1.13
+    helm.sh/chart: ipam-operator-0.1.13
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -187,8 +187,8 @@ metadata:
     app.kubernetes.io/instance: ipam-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: ipam-operator
-    app.kubernetes.io/version: 0.1.12
-    helm.sh/chart: ipam-operator-0.1.12
+    app.kubernetes.io/version: 0.1.13
+    helm.sh/chart: ipam-operator-0.1.13
 spec:
   # Headless and with pods that are not ready, so that Prometheus scrapes every replica.
   clusterIP: None
@@ -212,8 +212,8 @@ metadata:
     app.kubernetes.io/instance: ipam-operator
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: ipam-operator
-    app.kubernetes.io/version: 0.1.12
-    helm.sh/chart: ipam-operator-0.1.12
+    app.kubernetes.io/version: 0.1.13
+    helm.sh/chart: ipam-operator-0.1.13
 spec:
   replicas: 2
   revisionHistoryLimit: 10
@@ -232,8 +232,8 @@ spec:
         app.kubernetes.io/instance: ipam-operator
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: ipam-operator
-        app.kubernetes.io/version: 0.1.12
-        helm.sh/chart: ipam-operator-0.1.12
+        app.kubernetes.io/version: 0.1.13
+        helm.sh/chart: ipam-operator-0.1.13
       annotations:
         checksum/config: 74d46337e14c8a74df2df4e8c36da6ee92473d4f5db647b4422a3258606cf230
     spec:
@@ -300,7 +300,7 @@ spec:
               app.kubernetes.io/instance: ipam-operator
       containers:
         - name: ipam-operator
-          image: "ipam-operator:0.1.12"
+          image: "ipam-operator:0.1.13"
           imagePullPolicy: IfNotPresent
           args:
             - run
@@ -368,7 +368,7 @@ metadata:
   labels:
     app.kubernetes.io/component: helm-test
     app.kubernetes.io/instance: ipam-operator
-    helm.sh/chart: ipam-operator-0.1.12
+    helm.sh/chart: ipam-operator-0.1.13
     app.kubernetes.io/managed-by: Helm
   annotations:
     helm.sh/hook: test
@@ -418,7 +418,7 @@ spec:
       type: RuntimeDefault
   containers:
     - name: ready
-      image: "ipam-operator:0.1.12"
+      image: "ipam-operator:0.1.13"
       imagePullPolicy: IfNotPresent
       args:
         - healthcheck
