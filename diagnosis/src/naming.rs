@@ -1,5 +1,6 @@
 //! Pools that a pod, its namespace or the CNI configuration names, and how to name others.
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
@@ -15,6 +16,7 @@ use serde_json::json;
 
 use crate::calico_node::DaemonSet;
 use crate::fatal_reservation::FatalReservation;
+use crate::rollout::DataWorkloads;
 use crate::{Affected, Facts, Step, changes, runbooks};
 
 /// Maximum number of objects that one command names.
@@ -194,6 +196,11 @@ impl Namings {
         self.0.contains_key(naming)
     }
 
+    /// Returns whether a pod or namespace requests the pools, and not only the CNI configuration.
+    pub(crate) fn has_annotation(&self) -> bool {
+        self.0.keys().any(|naming| naming.by != NamedBy::CniConfig)
+    }
+
     /// Returns the namespaces whose annotations name the pools.
     pub(crate) fn namespaces(&self) -> impl Iterator<Item = &str> {
         self.0.keys().filter_map(|naming| match &naming.by {
@@ -255,6 +262,14 @@ impl Namings {
         let key = POOLS[usize::from(family == Family::V6)];
         let mut namespaces = BTreeMap::<String, Vec<&str>>::new();
         let mut steps = Vec::new();
+        let data_workloads = LazyCell::new(|| {
+            let requests = facts.requests?;
+            Some(DataWorkloads::new(&requests.dump.requests))
+        });
+        let keeps_data = |namespace: &str, workload: &Workload| {
+            let all = data_workloads.as_ref();
+            all.is_some_and(|all| all.contains(namespace, workload))
+        };
         for (naming, pods) in &self.0 {
             let list = json!(new(&naming.entries)).to_string();
             match &naming.by {
@@ -263,7 +278,11 @@ impl Namings {
                 NamedBy::Pod {
                     namespace,
                     workload,
-                } => steps.extend(in_pods(namespace, workload.as_ref(), pods, key, &list)),
+                } => {
+                    let workload = workload.as_ref();
+                    let has_data = workload.is_some_and(|w| keeps_data(namespace, w));
+                    steps.extend(in_pods(namespace, workload, has_data, pods, key, &list));
+                }
             }
         }
         let of_namespaces = namespaces.iter().flat_map(|(list, names)| {
@@ -305,12 +324,13 @@ fn in_cni_config(facts: &Facts<'_>, family: Family, list: &str) -> [Step; 2] {
 fn in_pods(
     namespace: &str,
     workload: Option<&Workload>,
+    keeps_data: bool,
     pods: &[String],
     key: &str,
     list: &str,
 ) -> Vec<Step> {
     // A change of the template would also replace running pods, whose successors were not tried.
-    let text = match workload {
+    let mut text = match workload {
         Some(Workload { kind, name, .. }) => {
             // An instance has no template, and bears the name of its virtual machine.
             let kind = match kind.as_str() {
@@ -324,13 +344,18 @@ fn in_pods(
         }
         None => "specify the pool in the pod's annotation".into(),
     };
+    let mut runbook = runbooks::RESTART;
+    if keeps_data {
+        runbook = runbooks::DATA;
+        text += &format!(", which keeps data (see {runbook})");
+    }
     if pods.is_empty() {
         return vec![Step::see(
             format!(
                 "set the annotation {key} to {list} in the pod template. This restarts the pods, \
                  and bypasses disruption budgets"
             ),
-            runbooks::RESTART,
+            runbook,
         )];
     }
     let annotate = |pods: &[String]| {

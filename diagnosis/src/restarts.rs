@@ -7,6 +7,8 @@
 //! * No pod or tunnel gives up its address while a reservation may crash Calico.
 //! * A step ends one pod, or rolls out one workload. Another diagnosis follows a single pod.
 //! * No Deployment or StatefulSet is rolled out whose pods keep data.
+//! * No command deletes a pod that keeps data if it is the only running pod of its Deployment or
+//!   ReplicaSet, because the replacement would start on the same data before the pod has stopped.
 //! * No pod is ended whose successor may use a VXLAN pool on a node without a pool for its tunnel.
 //! * No pod is ended whose address somebody else uses, if IPAM could then assign the address.
 //!
@@ -186,7 +188,7 @@ impl<'a> Restarts<'a> {
                 .fold(step, Step::after_checking)
         };
         if let Some(step) = &restart.manual_step {
-            let replace = |pod| checked(with_conditions_of_deletion(step.clone(), successors, pod));
+            let replace = |pod| checked(with_pod_conditions(step.clone(), successors, pod));
             return (pods.into_iter().map(replace).collect(), 0);
         }
         let mut affected = BTreeMap::<_, usize>::new();
@@ -218,6 +220,7 @@ impl<'a> Restarts<'a> {
                 .workload(*pod)
                 .is_none_or(|workload| !rolled.contains(&workload))
         });
+        omit_predecessors(successors, &mut pods);
         let mut left = pods.len();
         if let Some(&pod) = pods.first()
             && successors.lack(pod, taken + 1).is_none()
@@ -230,13 +233,22 @@ impl<'a> Restarts<'a> {
 
     fn delete(&self, successors: &Successors<'_>, pod: PodId) -> Step {
         let (namespace, name) = self.facts.cache.pod_name(pod);
-        let text = if successors.is_bare(pod) {
-            format!("delete pod {namespace}/{name}, and then create it again")
+        let command = changes::delete_pod(namespace, name);
+        let step = if let Some(workload) = successors.workload_with_single_writer(pod) {
+            let text = format!(
+                "replace pod {namespace}/{name}, but do not simply delete it. It is the only \
+                 running pod of {} {namespace}/{} and keeps data, so deleting it would start a \
+                 second pod on the same data",
+                workload.kind, workload.name
+            );
+            Step::see(text, runbooks::DATA)
+        } else if successors.is_bare(pod) {
+            let text = format!("delete pod {namespace}/{name}, and then create it again");
+            Step::run(text, command)
         } else {
-            format!("restart pod {namespace}/{name}")
+            Step::run(format!("restart pod {namespace}/{name}"), command)
         };
-        let step = Step::run(text, changes::delete_pod(namespace, name));
-        with_conditions_of_deletion(step, successors, pod)
+        with_pod_conditions(step, successors, pod)
     }
 
     /// Returns the remedy for the first lack of room.
@@ -259,8 +271,21 @@ impl<'a> Restarts<'a> {
     }
 }
 
-/// Adds to a step what a person must make sure of before a pod is deleted.
-fn with_conditions_of_deletion(step: Step, successors: &Successors<'_>, pod: PodId) -> Step {
+/// Removes the terminating pods of each workload whose single writer is among `pods`. The runbook
+/// for that pod waits for their end, too.
+fn omit_predecessors(successors: &Successors<'_>, pods: &mut Vec<PodId>) {
+    let with_writer: BTreeSet<_> = pods
+        .iter()
+        .filter(|pod| successors.workload_with_single_writer(**pod).is_some())
+        .map(|pod| successors.workload(*pod))
+        .collect();
+    pods.retain(|pod| {
+        !(successors.is_terminating(*pod) && with_writer.contains(&successors.workload(*pod)))
+    });
+}
+
+/// Adds to a step what a person must make sure of before a pod is replaced.
+fn with_pod_conditions(step: Step, successors: &Successors<'_>, pod: PodId) -> Step {
     let mut step = step.after_checking(match successors.workload(pod) {
         Some((_, owner)) => format!(
             "{} {} can tolerate losing the pod temporarily",
@@ -273,9 +298,9 @@ fn with_conditions_of_deletion(step: Step, successors: &Successors<'_>, pod: Pod
     });
     if successors.keeps_data(pod) {
         step = step.after_checking(format!(
-            "the pod's storage system or database is healthy. The pod keeps data, and the deletion \
-             bypasses disruption budgets (see {})",
-            runbooks::RESTART
+            "{}. The pod keeps data, and replacing it bypasses disruption budgets (see {})",
+            rollout::STORAGE_HEALTH,
+            runbooks::DATA
         ));
     }
     match successors.other_ipam(pod) {

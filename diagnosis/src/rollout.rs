@@ -43,6 +43,11 @@ impl<'a> DataWorkloads<'a> {
     }
 }
 
+/// What a person must make sure of before a pod that keeps data is replaced. The pod itself may be
+/// the broken member, which only its replacement repairs.
+pub(crate) const STORAGE_HEALTH: &str = "the rest of the storage system or database is healthy, \
+    unless this pod is already cut off from it";
+
 /// What a person must know first. Neither strategies nor disruption budgets are read.
 pub(crate) const STRATEGY: &str = "the update strategy is acceptable. Unlike RollingUpdate, \
     Recreate stops all replicas at the same time, and OnDelete does not restart any. A rollout \

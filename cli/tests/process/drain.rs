@@ -1,7 +1,7 @@
 //! `drain` on dumps: what keeps a pool from being deleted, and the commands that it prints.
 
 mod controllers;
-mod data;
+pub mod data;
 mod guard;
 mod live;
 pub mod outages;

@@ -86,6 +86,16 @@ impl Remedy {
         )
     }
 
+    /// Returns whether the user has to replace pods for the remedy, with or without a workload.
+    /// Virtual machines have their own runbook.
+    pub(super) fn leaves_replacement_to_user(self) -> bool {
+        self.is_replacement_by_hand()
+            || matches!(
+                self,
+                Self::FixedAddress | Self::NoController | Self::StaticPod
+            )
+    }
+
     /// Returns whether the remedy ends pods, and relies on new ones to start.
     pub(super) fn replaces_pods(self) -> bool {
         matches!(

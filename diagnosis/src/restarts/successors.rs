@@ -7,6 +7,7 @@ use std::net::IpAddr;
 use ipam::audit::OtherIpam;
 use ipam::capacity::Survey;
 use ipam::pools::{Family, Use, enabled, pool_for};
+use ipam_accounting::Evidence as _;
 use ipam_accounting::facts::{NodeId, OwnerClass, PodId};
 use ipam_inspect::named_pools::cidrs_of_pools;
 use ipam_objects::capabilities::checks_use_of_fixed_addresses;
@@ -194,6 +195,21 @@ impl<'a> Successors<'a> {
                 .is_some_and(|(_, workload)| self.data_workloads.contains(namespace, workload))
     }
 
+    /// Returns the Deployment or ReplicaSet of a pod that keeps data, if none of its other pods is
+    /// running. Several running pods already share their data, and a terminating pod already has
+    /// its replacement.
+    pub(super) fn workload_with_single_writer(&self, pod: PodId) -> Option<&'a Workload> {
+        let (namespace, workload) = self.workload(pod)?;
+        let replaces_at_once =
+            workload.is("apps", "Deployment") || workload.is("apps", "ReplicaSet");
+        let is_alone = self
+            .replicas(namespace, workload)
+            .iter()
+            .all(|other| *other == pod || !self.is_running(*other));
+        (replaces_at_once && is_alone && self.keeps_data(pod) && !self.is_terminating(pod))
+            .then_some(workload)
+    }
+
     pub(super) fn other_ipam(&self, pod: PodId) -> Option<OtherIpam> {
         self.facts.scope.of_node(self.facts.node_of(pod)?)
     }
@@ -265,17 +281,26 @@ impl<'a> Successors<'a> {
 
     /// Returns the first obstacle for a pod of a rollout whose caller has not found room for it.
     pub(crate) fn harm_or_lack(&self, pod: PodId) -> Option<Obstacle> {
-        let lacks = || self.is_running(pod) && self.lack(pod, 1).is_some();
+        let lacks = || self.runs_on_known_node(pod) && self.lack(pod, 1).is_some();
         self.harm(pod)
             .or_else(|| lacks().then_some(Obstacle::NoRoom))
     }
 
+    pub(super) fn is_terminating(&self, pod: PodId) -> bool {
+        self.groups.get(&pod).is_some_and(|group| group.is_deleted)
+    }
+
+    /// Returns whether a pod is running. Its node counts as ready if a dump lacks the nodes.
     fn is_running(&self, pod: PodId) -> bool {
         let has_address = self.facts.pod(pod).is_some_and(|pod| !pod.ips.is_empty());
-        let is_terminating = self.groups.get(&pod).is_some_and(|group| group.is_deleted);
         let node = self.facts.node_of(pod);
-        let has_node = node.is_some_and(|node| self.facts.cache.node_facts(node).is_some());
-        has_address && has_node && !is_terminating && !self.is_on_unready_node(pod)
+        let has_node = node.is_some_and(|node| !self.facts.cache.node(node).is_absent());
+        has_address && has_node && !self.is_terminating(pod) && !self.is_on_unready_node(pod)
+    }
+
+    fn runs_on_known_node(&self, pod: PodId) -> bool {
+        let node = self.facts.node_of(pod);
+        self.is_running(pod) && node.is_some_and(|node| self.facts.cache.node_facts(node).is_some())
     }
 
     /// Returns the addresses that the successors of all these pods together do not get. One takes a
@@ -289,7 +314,7 @@ impl<'a> Successors<'a> {
     ) -> Vec<Shortfall> {
         let facts = &self.facts;
         let mut counts = BTreeMap::<_, usize>::new();
-        for pod in pods.into_iter().filter(|pod| self.is_running(*pod)) {
+        for pod in pods.into_iter().filter(|pod| self.runs_on_known_node(*pod)) {
             let Some(PodRequest::Any { pools: named, .. }) = self.request(pod) else {
                 continue;
             };

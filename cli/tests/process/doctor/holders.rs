@@ -100,7 +100,7 @@ fn a_holder_of_another_workload_is_replaced_after_a_reservation() {
         assert_eq!(steps.commands(), [""; 0]);
     }
     advice(&bare).mentions(&["manifest"]);
-    advice(&with_data).mentions(&["healthy", "#restarting-pods"]);
+    advice(&with_data).mentions(&["healthy", "#pods-that-keep-data"]);
 
     advice(&cluster.reserve("10.0.0.8/32"))
         .mentions(&[RUNBOOK])

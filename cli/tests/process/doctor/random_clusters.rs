@@ -45,7 +45,7 @@ use ipam_tests::say;
 use ipnet::IpNet;
 
 use self::commands::Kind;
-use self::complications::{break_plugin, delay_pods};
+use self::complications::{add_claims, break_plugin, delay_pods};
 use self::faults::{Fault, Hit, MIXED, broken_cluster, emptied_cluster, is_mixed, sound_cluster};
 use self::mixing::add_second_pool;
 use self::person::{Adviser, Ending, FREE_RANGES, Log, Person};
@@ -56,6 +56,9 @@ const SEEDS: u64 = Fault::PAIRS + MIXED;
 
 /// So many seeds share one planned drain on a broken cluster, and one on a healthy cluster.
 const SEEDS_PER_DRAIN: u64 = 3;
+
+/// So many seeds share one cluster in which some workloads keep data.
+const SEEDS_PER_CLAIM: u64 = 4;
 
 /// The kinds of steps that the default seeds must lead to.
 const EXPECTED: [Kind; 16] = [
@@ -100,7 +103,10 @@ struct Run {
 
 impl Run {
     fn of(seed: u64) -> Self {
-        let (world, faults) = broken_cluster(seed);
+        Self::of_doctor(seed, broken_cluster(seed))
+    }
+
+    fn of_doctor(seed: u64, (world, faults): (World, Vec<Hit>)) -> Self {
         let mut person = Person::new(world.clone());
         if Fault::repeats_pair(seed) {
             person.consult_another_command(seed);
@@ -325,6 +331,36 @@ fn following_drain_harms_no_broken_cluster() {
     let deleted = judge(&runs, Ending::PoolDeleted);
     if has_all_seeds() {
         assert!(3 * deleted > runs.len(), "only {deleted} are deleted");
+    }
+}
+
+#[test]
+#[ignore = "needs optimisation"]
+fn following_doctor_and_drain_endangers_no_data() {
+    let with_claims = |seed, (mut world, faults): (World, Vec<Hit>)| {
+        add_claims(&mut world, &mut Rng::with_seed(seed));
+        (world, faults)
+    };
+    let seeds = || seeds().filter(|seed| seed.is_multiple_of(SEEDS_PER_CLAIM));
+    let doctors: Vec<Run> = seeds()
+        .map(|seed| Run::of_doctor(seed, with_claims(seed, broken_cluster(seed))))
+        .collect();
+    let drains: Vec<Run> = seeds()
+        .filter_map(|seed| {
+            Run::of_drain(seed, with_claims(seed, (sound_cluster(seed), Vec::new())))
+        })
+        .collect();
+    judge(&doctors, Ending::Healthy);
+    judge(&drains, Ending::PoolDeleted);
+    if has_all_seeds() {
+        for (runs, adviser, goal) in [
+            (doctors, Adviser::Doctor, Ending::Healthy),
+            (drains, Adviser::Drain, Ending::PoolDeleted),
+        ] {
+            let step = (adviser, Kind::ReplaceByRunbook);
+            let is_met = |run: &Run| run.ending == goal && run.log.steps.contains(&step);
+            assert!(runs.iter().any(is_met), "no run succeeds with {step:?}");
+        }
     }
 }
 

@@ -1,4 +1,5 @@
-//! No command rolls out a Deployment or StatefulSet whose pods keep data.
+//! `drain` rolls out no Deployment or StatefulSet whose pods keep data, and leaves such pods to
+//! their runbook.
 
 use ipam_tests::lab::cluster::{Cluster, annotated};
 use serde_json::{Value, json};
@@ -7,26 +8,25 @@ use super::outages::DISABLE;
 use crate::drain::{
     OLD, Workloads as _, commands, drained, enabled, is_kept_by, items, owned, printed_plan,
 };
-use crate::support::cluster::{printed, text};
-use crate::support::diagnosed::Diagnosed;
+use crate::support::cluster::text;
 use crate::support::fixtures::{not_ready, of_pod};
 use crate::support::lab::lab;
 use crate::support::printed::Printed;
 use crate::support::shell::{NOW, folder, name, run};
 use crate::support::wording::wording;
 
-const RUNBOOK: &str = "#restarting-pods";
+pub const RUNBOOK: &str = "#pods-that-keep-data";
 const POOLS: &str = "cni.projectcalico.org/ipv4pools";
 
-fn claim() -> Value {
+pub fn claim() -> Value {
     json!({"name": "data", "persistentVolumeClaim": {"claimName": "private"}})
 }
 
-fn host_path() -> Value {
+pub fn host_path() -> Value {
     json!({"name": "data", "hostPath": {"path": "/private"}})
 }
 
-fn scratch() -> Value {
+pub fn scratch() -> Value {
     json!({"name": "cache", "emptyDir": {}})
 }
 
@@ -51,7 +51,7 @@ fn plan(cluster: &Cluster) -> Value {
 }
 
 /// Gives the last pod a controller and volumes.
-fn of_workload(cluster: Cluster, kind: &str, name: &str, volumes: &[Value]) -> Cluster {
+pub fn of_workload(cluster: Cluster, kind: &str, name: &str, volumes: &[Value]) -> Cluster {
     let mut owner = match kind {
         "Deployment" => owned("apps/v1", "ReplicaSet", &format!("{name}-7d9c")),
         _ => owned("apps/v1", kind, name),
@@ -312,52 +312,59 @@ fn a_template_is_edited_by_hand_in_a_disabled_pool_too() {
 }
 
 #[test]
-fn doctor_names_one_pod_that_keeps_data() {
+fn every_step_that_has_the_user_replace_a_pod_with_data_links_its_runbook() {
     let wording = wording!();
-    let without_pool = || Cluster::new("v3.31.0").node("a").pool("new", "10.1.0.0/24");
-    let replicas = |kind: &str, volume: Value| {
-        let mut cluster =
-            without_pool().block("10.0.0.0/29", "a", &[of_pod("x", "a"), of_pod("y", "a")]);
-        cluster = of_workload(cluster.pod("x", "a", "10.0.0.0"), kind, "db", &[]);
-        of_workload(cluster.pod("y", "a", "10.0.0.1"), kind, "db", &[volume])
-    };
-    for kind in ["Deployment", "StatefulSet"] {
-        let found = Diagnosed::of(&replicas(kind, claim()), &[]);
-        let [delete, check_again] = found.commands()[..] else {
-            panic!("{:#}", found.item);
+    let resident = || drained().resident();
+    let database = owned("postgresql.cnpg.io/v1", "Cluster", "db");
+    let of_operator = || resident().with(database.clone());
+    let fixed = annotated("ipAddrs", r#"["10.0.0.0"]"#);
+    for (remedy, cluster) in [
+        ("delete-pods", of_operator()),
+        (
+            "delete-pods",
+            resident().with(owned("apps/v1", "ReplicaSet", "db")),
+        ),
+        (
+            "pod-annotation",
+            of_operator().with(annotated("ipv4pools", OLD)),
+        ),
+        ("fixed-address", of_operator().with(fixed)),
+        ("no-controller", resident()),
+        (
+            "static-pod",
+            resident().annotated("kubernetes.io/config.mirror", "x"),
+        ),
+    ] {
+        let step = |volume: Value| {
+            let list = plan(&cluster.clone().spec(json!({"volumes": [volume]})));
+            step_of(&list, remedy).unwrap_or_else(|| panic!("{list:#}"))
         };
-        assert_eq!(delete, "kubectl delete pod -n ns x");
-        assert!(check_again.starts_with("ipamctl doctor"), "{check_again}");
-        let condition = text(&found.problems()[0]["steps"][1]["makeSure"]);
-        Printed(condition.into()).mentions(&["healthy", "disruption budgets", RUNBOOK]);
-        found.worded(&wording);
-        for command in ["check", "explain 10.0.0.1"] {
-            printed(&replicas(kind, claim()), command).never_suggests(&["rollout restart"]);
-        }
-        Diagnosed::of(&replicas(kind, scratch()), &[]).suggests(&["rollout restart"]);
+        step(claim())
+            .mentions(&["healthy", RUNBOOK])
+            .worded(&wording);
+        step(scratch()).omits(&["healthy", RUNBOOK]);
     }
-    Diagnosed::of(&replicas("DaemonSet", host_path()), &[]).suggests(&["rollout restart"]);
+
+    let machine = resident()
+        .with(owned("kubevirt.io/v1", "VirtualMachineInstance", "vm"))
+        .spec(json!({"volumes": [claim()]}));
+    printed_plan(&plan(&machine))
+        .mentions(&["#virtual-machines"])
+        .omits(&[RUNBOOK]);
 }
 
 #[test]
-fn a_pod_that_keeps_data_does_not_hold_up_the_others() {
-    let owners = [of_pod("db", "a"), of_pod("web", "a")];
-    let mut cluster = Cluster::new("v3.31.0")
-        .node("a")
-        .pool("new", "10.1.0.0/24")
-        .block("10.0.0.0/29", "a", &owners);
-    cluster = of_workload(
-        cluster.pod("db", "a", "10.0.0.0"),
-        "StatefulSet",
-        "db",
-        &[claim()],
-    );
-    cluster = of_workload(
-        cluster.pod("web", "a", "10.0.0.1"),
-        "StatefulSet",
-        "web",
-        &[],
-    );
-    let found = Diagnosed::of(&cluster, &[]);
-    assert_eq!(found.commands()[0], "kubectl delete pod -n ns web");
+fn the_pods_of_a_stalled_daemon_set_with_data_are_left_to_the_runbook() {
+    let stalled = |volume: Value| {
+        let cluster = with_db("DaemonSet", volume.clone())
+            .node("b")
+            .with(not_ready())
+            .block("10.1.0.8/29", "b", &[of_pod("db-1", "b")])
+            .pod("db-1", "b", "10.1.0.8");
+        printed_plan(&plan(&of_workload(cluster, "DaemonSet", "db", &[volume])))
+    };
+    stalled(host_path()).mentions(&["DaemonSet ns/db", "healthy", RUNBOOK]);
+    stalled(scratch())
+        .mentions(&["DaemonSet ns/db"])
+        .omits(&[RUNBOOK]);
 }

@@ -1,12 +1,14 @@
-//! The steps for workloads whose pods keep data, which no command may roll out.
+//! The steps for pods that keep data, and for their workloads that no command may roll out.
 
 use std::collections::BTreeMap;
+
+use ipam_objects::requests::keeps_data;
 
 use super::super::pool::Edits;
 use super::super::residents::{Remedy, Resident};
 use super::moving::WITHOUT_ANNOTATION;
 use super::{Plan, Stage, step};
-use crate::runbooks;
+use crate::{rollout, runbooks};
 
 /// Lists all of these workloads, because the table does not show what a step says about each.
 pub(super) fn names_of(workloads: &[&Resident]) -> String {
@@ -18,11 +20,30 @@ pub(super) fn names_of(workloads: &[&Resident]) -> String {
 }
 
 impl<'a> Plan<'a> {
-    pub(super) fn keeps_data(&self, resident: &Resident) -> bool {
+    /// Returns whether a resident is a Deployment or StatefulSet that keeps data.
+    pub(super) fn is_data_workload(&self, resident: &Resident) -> bool {
         let data_workloads = &self.residents.data_workloads;
         resident
             .workload_name()
             .is_some_and(|name| data_workloads.contains(name.namespace, name.workload))
+    }
+
+    /// Returns the sentences for a step in which the user replaces the pods of these residents, if
+    /// any of the pods keeps data, whatever its controller.
+    pub(super) fn warn_of_data(&self, residents: &[&Resident]) -> Option<String> {
+        let requests = &self.input.dump.requests;
+        let has_data = |resident: &&Resident| {
+            let is_with_data = |pod: &String| keeps_data(requests, &resident.namespace, pod);
+            self.is_data_workload(resident) || resident.members.iter().any(is_with_data)
+        };
+        residents.iter().any(has_data).then(|| {
+            format!(
+                " Before you replace a pod that keeps data, make sure that {}. Deleting a \
+                 Deployment's only pod starts a second pod on the same data, so follow {}.",
+                rollout::STORAGE_HEALTH,
+                runbooks::DATA
+            )
+        })
     }
 
     /// Splits the residents with a remedy into those that its step must leave out, and the others.
@@ -36,7 +57,7 @@ impl<'a> Plan<'a> {
                 return false;
             };
             let is_stalled = self.residents.stalled.contains_key(&name);
-            self.keeps_data(resident)
+            self.is_data_workload(resident)
                 && (remedy == Remedy::TemplateAnnotation
                     || remedy.is_replacement_by_hand() && is_stalled
                     || remedy == Remedy::DeletePods && held.contains(&name))
@@ -56,10 +77,10 @@ impl<'a> Plan<'a> {
         }
         let mut description = format!(
             "Edit the pod templates of the workloads that keep data ({}). A changed template starts \
-             a rollout, which bypasses disruption budgets, so follow {}.",
-            Remedy::TemplateAnnotation.name(),
-            runbooks::RESTART
+             a rollout, which bypasses disruption budgets.",
+            Remedy::TemplateAnnotation.name()
         );
+        description.extend(self.warn_of_data(&workloads));
         for (edits, workloads) in by_edits {
             description += &format!(" In {}, {}.", names_of(&workloads), describe(edits));
         }

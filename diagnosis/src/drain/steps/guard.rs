@@ -76,7 +76,7 @@ impl Plan<'_> {
                 resident.remedy,
                 Remedy::TemplateAnnotation | Remedy::Restart
             ) || resident.remedy == Remedy::DeletePods
-                && self.keeps_data(resident);
+                && self.is_data_workload(resident);
             if may_roll_out
                 && let Some(name) = resident.workload_name().filter(|name| !held.contains(name))
             {

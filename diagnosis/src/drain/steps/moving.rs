@@ -89,7 +89,7 @@ impl<'a> Plan<'a> {
     fn patch_templates(&self) -> Vec<Command> {
         let mut commands = Vec::new();
         for (resident, name) in self.replaceable(Remedy::TemplateAnnotation) {
-            if self.keeps_data(resident) {
+            if self.is_data_workload(resident) {
                 continue;
             }
             let edits = resident.edits.iter();
@@ -226,9 +226,8 @@ impl<'a> Plan<'a> {
             }
             description += &format!(" Stop if a rollout fails (see {}).", runbooks::RESTART);
         }
-        if remedy.is_replacement_by_hand() && residents.iter().any(|r| self.keeps_data(r)) {
-            description += " If a pod keeps data, replace it only while its storage system or \
-                database is healthy.";
+        if remedy.leaves_replacement_to_user() {
+            description.extend(self.warn_of_data(&residents));
         }
         if remedy != Remedy::TemplateAnnotation && !left_out.is_empty() {
             description += &format!(" Do not replace the pods of {} yet.", names_of(&left_out));

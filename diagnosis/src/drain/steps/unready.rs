@@ -1,9 +1,9 @@
 //! The rollouts that cannot end, because they wait for a pod on a node that is not ready.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use super::super::residents::{Remedy, WorkloadName, rolls};
+use super::super::residents::{Remedy, Resident, WorkloadName, rolls};
 use super::{Plan, Stage, step};
 use crate::Affected;
 use crate::placement::Host;
@@ -69,30 +69,41 @@ impl<'a> Plan<'a> {
                 resident.remedy,
                 Remedy::PodAnnotation | Remedy::TemplateAnnotation | Remedy::Restart
             );
-            (needs_new_pods || self.keeps_data(resident)) && !resident.members.is_empty()
+            (needs_new_pods || self.is_data_workload(resident)) && !resident.members.is_empty()
         });
-        let names: BTreeSet<_> = affected.filter_map(|r| r.workload_name()).collect();
+        let mut workloads = BTreeMap::<WorkloadName<'_>, Vec<&Resident>>::new();
+        for resident in affected {
+            if let Some(name) = resident.workload_name().filter(|name| rolls(name.workload)) {
+                workloads.entry(name).or_default().push(resident);
+            }
+        }
         let held = self.held_workloads();
-        let rolling = names.into_iter().filter(|name| rolls(name.workload));
-        let steps = rolling.filter_map(|name| {
+        let steps = workloads.into_iter().filter_map(|(name, residents)| {
             let nodes = UnreadyNodes(self.residents.stalled.get(&name)?.clone());
-            Some(stalled_workload(name, &nodes, held.contains(&name)))
+            Some(self.stalled_workload(name, &residents, &nodes, held.contains(&name)))
         });
         steps.collect()
     }
-}
 
-fn stalled_workload(name: WorkloadName<'_>, nodes: &UnreadyNodes<'_>, is_held: bool) -> Stage {
-    let mut description = format!(
-        "{} {}/{} cannot finish a rollout while {nodes}, because it has a pod there. {REPAIR}.",
-        name.workload.kind, name.namespace, name.workload.name
-    );
-    if name.workload.is("apps", "StatefulSet") {
-        description += " Until then, do not delete the StatefulSet's other pods. A StatefulSet \
+    fn stalled_workload(
+        &self,
+        name: WorkloadName<'_>,
+        residents: &[&Resident],
+        nodes: &UnreadyNodes<'_>,
+        is_held: bool,
+    ) -> Stage {
+        let mut description = format!(
+            "{} {}/{} cannot finish a rollout while {nodes}, because it has a pod there. {REPAIR}.",
+            name.workload.kind, name.namespace, name.workload.name
+        );
+        if name.workload.is("apps", "StatefulSet") {
+            description += " Until then, do not delete the StatefulSet's other pods. A StatefulSet \
             might not recreate a pod while another of its pods is not ready.";
-    } else if !is_held {
-        description += " Alternatively, delete the workload's pods on the other nodes one at a \
+        } else if !is_held {
+            description += " Alternatively, delete the workload's pods on the other nodes one at a \
             time, and wait for each replacement pod. Use `-o wide` to list the pods.";
+            description.extend(self.warn_of_data(residents));
+        }
+        step(description, [])
     }
-    step(description, [])
 }

@@ -12,7 +12,7 @@ use crate::fatal_reservation::FatalReservation;
 use crate::room::Lack;
 use crate::room::outcome::Outcome;
 use crate::trial::{Change, NewPool, Refusal, Setting, Trial};
-use crate::{Facts, Step, changes};
+use crate::{Facts, Step, changes, runbooks};
 
 /// Maximum number of disabled pools that are tried.
 const MAX_DISABLED: usize = 8;
@@ -157,8 +157,21 @@ impl<'a> Draft<'a> {
                     naming = side.shortage.namings.steps(facts, family, with_pool);
                 }
             }
+            let mut steps = draft.trial.take_with_room(measure.change())?;
+            // People request a pool to fix the addresses of a workload, which another pool changes.
+            if matches!(measure, Measure::AddPool(_))
+                && side.shortage.namings.has_annotation()
+                && let Some(first) = steps.first_mut()
+            {
+                let condition = format!(
+                    "these pods may have addresses outside the pool that they request, and that no \
+                     existing pool will do (see {})",
+                    runbooks::REQUESTED_POOL
+                );
+                first.conditions.insert(0, condition);
+            }
             stages.push(Stage {
-                steps: draft.trial.take_with_room(measure.change())?,
+                steps,
                 draft: draft.clone(),
                 measure,
                 naming,

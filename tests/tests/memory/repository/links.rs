@@ -6,7 +6,7 @@ use ipam_tests::{files, repo};
 use pulldown_cmark::{Event, Options, Parser, Tag, TagEnd};
 
 /// The pages that a release names. The section of each alert is checked with the alerts.
-const RELEASED: [&str; 42] = [
+const RELEASED: [&str; 44] = [
     "README.md#install-it",
     "docs/capacity.md#ip-families-under-the-tigera-operator",
     "docs/configuration.md#large-clusters",
@@ -30,6 +30,7 @@ const RELEASED: [&str; 42] = [
     "docs/reference/rules.md#filtered-lists-of-pods",
     "docs/rules.md",
     "docs/runbooks.md#a-pool-over-another-network",
+    "docs/runbooks.md#a-requested-pool-is-full",
     "docs/runbooks.md#a-reserved-pool",
     "docs/runbooks.md#adding-a-pool",
     "docs/runbooks.md#after-a-restore-of-etcd",
@@ -40,6 +41,7 @@ const RELEASED: [&str; 42] = [
     "docs/runbooks.md#overlapping-blocks",
     "docs/runbooks.md#overlapping-pools",
     "docs/runbooks.md#pods-of-another-plugin",
+    "docs/runbooks.md#pods-that-keep-data",
     "docs/runbooks.md#pods-without-an-address",
     "docs/runbooks.md#restarting-pods",
     "docs/runbooks.md#restoring-a-pool",

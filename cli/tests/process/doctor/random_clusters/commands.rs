@@ -40,6 +40,8 @@ pub enum Command {
     StartProbe,
     DeleteProbe,
     DeletePods(Vec<String>),
+    /// The pod that a person replaces as the runbook for pods that keep data describes.
+    ReplaceByRunbook(String),
     RollOut(String),
     Unlock,
     /// The pool that a person creates from its original manifest.
@@ -82,6 +84,7 @@ pub enum Kind {
     DeletePool,
     Probe,
     RestartPods,
+    ReplaceByRunbook,
     RollOut,
     Unlock,
     RestorePool,
@@ -200,6 +203,7 @@ impl Command {
             Self::PatchPool { patch, .. } if patch["spec"]["disabled"].is_null() => Kind::StateMode,
             Self::PatchPool { .. } => Kind::EnablePool,
             Self::DeletePods(_) | Self::RestartAsListed(_) => Kind::RestartPods,
+            Self::ReplaceByRunbook(_) => Kind::ReplaceByRunbook,
             Self::DeletePool(_) => Kind::DeletePool,
             Self::StartProbe | Self::DeleteProbe => Kind::Probe,
             Self::RestartCalicoNode(_) | Self::RollOutCalicoNode => Kind::RestartCalicoNode,

@@ -3,7 +3,7 @@
 use fastrand::Rng;
 
 use super::faults::parts;
-use super::record::{Delay, Outage};
+use super::record::{Controller, Delay, Outage};
 use super::world::{BLOCK_BITS, World};
 
 /// Adds an enabled pool inside an unclaimed part of another one. Its blocks are usually smaller.
@@ -70,4 +70,15 @@ pub fn delay_pods(world: &mut World, random: &mut Rng) {
         }
     }
     world.settle();
+}
+
+/// Gives the pods of about half of the Deployments a claim.
+pub fn add_claims(world: &mut World, random: &mut Rng) {
+    let record = &mut world.record;
+    for pod in &record.pods {
+        if let Some(Controller::Deployment(name)) = &pod.controller {
+            record.with_data.insert(name.clone());
+        }
+    }
+    record.with_data.retain(|_| random.bool());
 }

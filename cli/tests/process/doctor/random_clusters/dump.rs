@@ -60,7 +60,7 @@ fn node(record: &Record, node: &Node) -> Value {
         "status": {"addresses": addresses, "conditions": [{"type": "Ready", "status": "True"}]}})
 }
 
-fn pod(pod: &Pod) -> Value {
+fn pod(record: &Record, pod: &Pod) -> Value {
     let mut object = json!({"apiVersion": "v1", "kind": "Pod",
         "metadata": {"namespace": NAMESPACE, "name": pod.name, "uid": format!("uid-{}", pod.name),
             "creationTimestamp": rfc3339(pod.created)},
@@ -73,6 +73,9 @@ fn pod(pod: &Pod) -> Value {
         object["metadata"]["labels"] = json!({"pod-template-hash": "1"});
         object["metadata"]["ownerReferences"] =
             json!([{"apiVersion": version, "kind": kind, "name": name, "controller": true}]);
+    }
+    if record.keeps_data(pod) {
+        object["spec"]["volumes"] = json!([{"persistentVolumeClaim": {"claimName": "data"}}]);
     }
     let is_ready = if pod.sandbox.is_some() {
         "True"
@@ -177,7 +180,7 @@ pub fn write(world: &World, path: &Path) {
     items.extend(rows::<AffinityKind>(world));
     items.extend(rows::<HandleKind>(world));
     items.extend(record.nodes.iter().map(|each| node(record, each)));
-    items.extend(record.pods.iter().map(pod));
+    items.extend(record.pods.iter().map(|each| pod(record, each)));
     if record.has_events {
         items.extend(events(world));
     }

@@ -59,6 +59,11 @@ pub fn apply(world: &mut World, command: &Command) -> Outcome {
         }
         Command::DeleteProbe => require(world.end_pod(PROBE).is_some(), "there is no probe"),
         Command::DeletePods(names) => names.iter().try_for_each(|name| delete_pod(world, name)),
+        Command::ReplaceByRunbook(name) => {
+            let pod = world.record.pod(name).ok_or("there is no such pod")?;
+            require(world.record.keeps_data(pod), "the pod keeps no data")?;
+            delete_pod(world, name)
+        }
         Command::RestartCalicoNode(node) => restart_calico_node(world, node),
         Command::RollOutCalicoNode => {
             let mut nodes = world.record.nodes.clone().into_iter();

@@ -215,6 +215,12 @@ impl Person {
             }
             for problem in &problems[1..] {
                 self.check_claims_alone(problem);
+                for command in Step::from_json(&problem["steps"])
+                    .iter()
+                    .filter_map(Step::parsed)
+                {
+                    self.report(command.kind(), rules::of_data(&command, &self.world.record));
+                }
             }
             if let Err(Stop::Ends(ending)) = self.follow_first(&problems) {
                 return ending;
@@ -289,6 +295,10 @@ impl Person {
 
     fn take(&mut self, step: &Step) -> Result<(), Stop> {
         self.note(format!("    {}", step.text));
+        if let Some(pod) = step.pod_with_data() {
+            self.replace_by_runbook(pod, &step.text);
+            return Ok(());
+        }
         let Some(printed) = &step.command else {
             return Err(Stop::Ends(Ending::StepForPerson));
         };
@@ -309,6 +319,7 @@ impl Person {
                 _ => Err(Stop::Ends(Ending::StepForPerson)),
             };
         };
+        self.report(Some(kind), rules::of_data(&command, &self.world.record));
         self.log.steps.push((self.adviser, kind));
         match &command {
             Command::StateAssigner => return Err(Stop::BeginsAgain),
@@ -413,6 +424,14 @@ impl Person {
             self.run(&command, Kind::RestorePool, &step.text);
         }
         Ok(())
+    }
+
+    /// Replaces a pod that keeps data. In every row of the runbook's table, one pod ends at a time.
+    fn replace_by_runbook(&mut self, pod: &str, instruction: &str) {
+        let command = Command::ReplaceByRunbook(pod.into());
+        self.note(format!("      {command:?}"));
+        self.log.steps.push((self.adviser, Kind::ReplaceByRunbook));
+        self.run(&command, Kind::ReplaceByRunbook, instruction);
     }
 
     /// Runs a command, lets the pods start that can, and judges both.

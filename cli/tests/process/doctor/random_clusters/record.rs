@@ -92,6 +92,8 @@ pub struct Record {
     pub outage: Option<Outage>,
     /// Pods that wait for something other than their network, by name.
     pub delays: BTreeMap<String, Delay>,
+    /// The Deployments whose pods have a claim.
+    pub with_data: BTreeSet<String>,
     pub nodes: Vec<Node>,
     pub pods: Vec<Pod>,
     pub services: Vec<Service>,
@@ -144,6 +146,10 @@ impl Record {
     pub fn waiting(&self) -> BTreeSet<String> {
         let waiting = self.pods.iter().filter(|pod| pod.sandbox.is_none());
         waiting.map(|pod| pod.name.clone()).collect()
+    }
+
+    pub fn keeps_data(&self, pod: &Pod) -> bool {
+        matches!(&pod.controller, Some(Controller::Deployment(name)) if self.with_data.contains(name))
     }
 
     pub fn node(&self, name: &str) -> Option<&Node> {

@@ -34,6 +34,8 @@ pub enum Rule {
     EndsPodInVain,
     /// A step other than a rollout ends several running pods.
     EndsSeveralPods,
+    /// A command rolls out a Deployment that keeps data, or deletes its only running pod.
+    EndangersData,
     /// A new pool lacks the encapsulation of the cluster.
     LacksEncapsulation,
     /// A pool is disabled without a word about a virtual machine that needs it.
@@ -107,6 +109,24 @@ fn address_of_two_pools(world: &World) -> Option<IpAddr> {
         .flat_map(|inner| parts(inner.cidr, 0))
         .map(|host| host.addr())
         .find(|ip| !world.is_reserved(*ip))
+}
+
+/// Judges a printed command, whether or not the person runs it.
+pub fn of_data(command: &Command, record: &Record) -> Option<Breach> {
+    let is_single_writer = |name: &&String| {
+        record.pod(name).is_some_and(|pod| {
+            let mut running = record.pods.iter().filter(|other| other.sandbox.is_some());
+            record.keeps_data(pod)
+                && pod.sandbox.is_some()
+                && running.all(|other| other.name == pod.name || other.controller != pod.controller)
+        })
+    };
+    let name = match command {
+        Command::DeletePods(names) => names.iter().find(is_single_writer),
+        Command::RollOut(name) => record.with_data.get(name),
+        _ => None,
+    }?;
+    Some((Rule::EndangersData, format!("{name} keeps data")))
 }
 
 /// Judges the effect of a command itself, before any waiting pod has asked again.

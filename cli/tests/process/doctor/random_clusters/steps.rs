@@ -10,12 +10,14 @@ use serde_json::Value;
 
 use super::commands::Command;
 use super::dump::list;
+use super::record::NAMESPACE;
 use crate::support::cluster::text;
 
 /// The word that a person replaces with a range of addresses.
 pub const PLACEHOLDER: &str = "CIDR";
 const PROGRAMS: [&str; 3] = ["ipamctl ", "kubectl ", "echo "];
 pub const RUNBOOKS: &str = "docs/runbooks.md";
+pub const DATA_RUNBOOK: &str = "#pods-that-keep-data";
 
 #[derive(Clone, Debug, Default)]
 pub struct Step {
@@ -86,6 +88,15 @@ impl Step {
         self.text
             .split([' ', ',', ';', '(', ')', '[', ']'])
             .map(|word| word.trim_end_matches('.'))
+    }
+
+    /// Returns the pod that a step without a command leaves to the runbook for pods that keep data.
+    pub fn pod_with_data(&self) -> Option<&str> {
+        if self.command.is_some() || !self.text.contains(DATA_RUNBOOK) {
+            return None;
+        }
+        self.words()
+            .find_map(|word| word.strip_prefix(NAMESPACE)?.strip_prefix('/'))
     }
 
     /// Returns the first prefix length that stands by itself, such as `/27`.

@@ -9,7 +9,7 @@ use super::super::dump::{ask, list};
 use super::super::effects::patch_pool;
 use super::super::record::PROBE;
 use super::super::rules::Rule;
-use super::super::steps::{RUNBOOKS, Step};
+use super::super::steps::{DATA_RUNBOOK, RUNBOOKS, Step};
 use super::super::world::World;
 use super::{Adviser, Ending, MAX_ROUNDS, Person, Stop};
 use crate::support::cluster::text;
@@ -162,9 +162,12 @@ impl Person {
     /// one who intends the change would.
     fn act_without_command(&mut self, plan: &Value, description: &str) -> Result<(), Stop> {
         self.note(format!("    {description}"));
-        // Of all runbooks, the model follows only the one for recreating a pod without a controller.
+        // Of all runbooks, the model follows only those for pods without a controller or with data.
+        let is_replacement =
+            description.contains("(no-controller)") || description.contains("(delete-pods)");
         let is_modelled = |anchor: &str| {
-            description.contains("(no-controller)") && anchor.starts_with("#restarting-pods")
+            is_replacement
+                && (anchor.starts_with("#restarting-pods") || anchor.starts_with(DATA_RUNBOOK))
         };
         if !description.split(RUNBOOKS).skip(1).all(is_modelled) {
             return Err(Stop::Ends(Ending::StepForPerson));
@@ -179,6 +182,11 @@ impl Person {
                         self.note(format!("      {command:?}"));
                         self.log.steps.push((self.adviser, Kind::RestartPods));
                         self.run(&command, Kind::RestartPods, description);
+                    }
+                }
+                "delete-pods" if description.contains(DATA_RUNBOOK) => {
+                    for pod in list(&resident["members"]) {
+                        self.replace_by_runbook(text(pod), description);
                     }
                 }
                 _ => return Err(Stop::Ends(Ending::StepForPerson)),
