@@ -48,10 +48,13 @@ fn has_ended(finding: &AnyFinding, cache: &Inventory) -> bool {
 }
 
 /// Returns the address of a finding which says that a pod or node uses the address.
+///
+/// `used-unreserved` is left out, because its cause outlives the pod. The replacement pod takes
+/// another address from the same unreserved range.
 fn used_address(finding: &AnyFinding) -> Option<IpAddr> {
-    use FindingKind::{OutsidePools, UsedUnallocated, UsedUnreserved};
+    use FindingKind::{OutsidePools, UsedUnallocated};
     match finding.kind {
-        AnyFindingKind::Basic(UsedUnallocated | UsedUnreserved | OutsidePools)
+        AnyFindingKind::Basic(UsedUnallocated | OutsidePools)
         | AnyFindingKind::ServiceAddressUsed => finding.object.name.parse().ok(),
         _ => conflicts::address_of(finding),
     }

@@ -100,7 +100,6 @@ fn a_finding_about_an_address_in_use_ends_with_its_last_user() {
         ("outside-pools", with_two_pods(old_pool().disabled())),
         ("outside-pools", with_two_pods(healthy())),
         ("used-unallocated", with_two_pods(old_pool())),
-        ("used-unreserved", bypassing_ipam()),
         ("service-address-used", with_two_pods(services)),
     ] {
         let mut operator = Audited::new(&cluster);
@@ -127,8 +126,24 @@ fn a_finding_about_an_address_in_use_ends_with_its_last_user() {
 }
 
 #[test]
-fn a_finding_returns_with_a_replacement_pod_that_uses_the_address() {
+fn an_unreserved_address_is_reported_after_its_pod_is_gone() {
     let mut operator = Audited::new(&bypassing_ipam());
+    let problems = operator.problems();
+    assert_ne!(problems, 0);
+    operator.set_pod("x", Lookup::Absent);
+    operator.set_pod("y", Lookup::Absent);
+    assert_eq!(operator.summarized(), ["10.0.0.1", "10.0.0.2"]);
+    assert_eq!(operator.problems(), problems);
+    assert!(
+        operator
+            .page(PageKind::Findings)
+            .contains("used-unreserved")
+    );
+}
+
+#[test]
+fn a_finding_returns_with_a_replacement_pod_that_uses_the_address() {
+    let mut operator = Audited::new(&with_two_pods(healthy()));
     operator.set_pod("x", Lookup::Absent);
     assert_eq!(operator.summarized(), ["10.0.0.2"]);
     let replacement = PodFacts {
