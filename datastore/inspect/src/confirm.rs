@@ -34,8 +34,7 @@
 //! does a read with the finding `tunnel-missing`.
 //!
 //! Up to 32 objects of a kind are read by name. On large clusters, the limit is one object for
-//! every 200 allocations, and at most 1 000. Without the permission to get single objects, their
-//! kind is listed.
+//! every 200 allocations. Without the permission to get single objects, their kind is listed.
 //!
 //! A conflict between pods is confirmed if one of them still uses an address that is not allocated
 //! to it, even if the allocation has changed since the first read.
@@ -81,9 +80,9 @@ const SETTLED: Duration = Duration::from_secs(5);
 const RECENT: u32 = 120;
 
 /// Returns the number of objects of a kind that are read by name. A request costs the server as
-/// much as 50 to 100 items of a list.
+/// much as 50 to 100 items of a list, so the limit grows with the list that these reads replace.
 fn max_reads_by_name(allocations: usize) -> usize {
-    (allocations / 200).clamp(32, 1000)
+    (allocations / 200).max(32)
 }
 
 /// An address in its block.

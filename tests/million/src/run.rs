@@ -33,7 +33,7 @@ enum Scenario {
     Operator,
     /// At the first and the last size: the operator's start while no pod changes.
     Quiet,
-    /// At the last size: the plain reader and the operator's start, at the pace of a real server.
+    /// At the last size: the plain reader, the operator's start and its first audit, at the pace of a real server.
     Paced,
     /// At the last size: the operator while a tenth of the addresses wait as leaks, and without.
     Leaks,

@@ -396,6 +396,13 @@ async fn many_suspects_cost_one_list_of_each_kind_and_all_are_looked_at() {
     );
 }
 
+#[test]
+fn the_reads_by_name_grow_with_the_cluster_without_a_cap() {
+    let allocations = [0, 6_599, 6_600, 200_200, 1_000_000, 3_000_000];
+    let reads = [32, 32, 33, 1_001, 5_000, 15_000];
+    assert_eq!(allocations.map(max_reads_by_name), reads);
+}
+
 #[tokio::test(start_paused = true)]
 async fn many_pods_in_few_blocks_are_listed_only_once() {
     let mut world = World::new().busy();

@@ -11,9 +11,9 @@ use crate::probe::{reading, sum};
 use crate::process::cpu_seconds;
 use crate::reader::Read;
 use crate::report::Checks;
-use crate::server::{BLOCKS, Limits, PODS, Server};
+use crate::server::{BLOCKS, HANDLES, Limits, PODS, Server};
 
-/// Objects per second that a real API server sends in one response.
+/// Objects per second that a real API server sends, in one response or in pages.
 const REAL_LIST_RATE: f64 = 33_000.0;
 /// Maximum time until ready at that pace, as a multiple of the plain reader's.
 const TIMES_PLAIN: f64 = 1.3;
@@ -106,27 +106,40 @@ pub fn quiet(options: &Options, checks: &mut Checks) -> io::Result<()> {
     Ok(())
 }
 
-/// Compares the start with the plain reader. At full speed, the test server is so much faster than
-/// a real one that the ratio would say nothing about a cluster.
+/// Compares the start with the plain reader, and waits for the first audit. At full speed, the test
+/// server is so much faster than a real one that the ratio would say nothing about a cluster, and
+/// that far fewer pods would change during the audit.
 pub fn paced(options: &Options, checks: &mut Checks) -> io::Result<()> {
     let size = options.largest();
     let limits = Limits {
         list_rate: options.limits.list_rate.min(REAL_LIST_RATE),
+        page_rate: options.limits.page_rate.min(REAL_LIST_RATE),
         ..options.limits
     };
     let server = Server::start(size, 0, limits)?;
     let stage = Stage::new(options, format!("{size} paced"), server)?;
     let plain = reader(&stage, "plain reader", &[], checks)?;
-    let operator = stage.judging_writes(checks, |_| Operator::start(&stage, &[]))?;
-    let time = operator.seconds() / plain.seconds;
-    checks.note(stage.row("ready"), progress(&operator)?);
-    checks.at_most(
-        stage.row("time until ready, to the plain reader's"),
-        Some(time),
-        TIMES_PLAIN,
-        "×",
-    );
-    Ok(())
+    let handle_lists = || stage.server.counts(HANDLES).completed;
+    let earlier_lists = handle_lists();
+    stage.judging_writes(checks, |checks| {
+        let mut operator = Operator::start(&stage, &[])?;
+        let time = operator.seconds() / plain.seconds;
+        checks.note(stage.row("ready"), progress(&operator)?);
+        checks.at_most(
+            stage.row("time until ready, to the plain reader's"),
+            Some(time),
+            TIMES_PLAIN,
+            "×",
+        );
+        first_audit(&stage, &mut operator, checks)?;
+        checks.at_most(
+            stage.row("lists of handles"),
+            Some(f64::from(handle_lists() - earlier_lists)),
+            1.0,
+            "lists",
+        );
+        Ok(())
+    })
 }
 
 fn reader(stage: &Stage<'_>, name: &str, flags: &[&str], checks: &mut Checks) -> io::Result<Spent> {
@@ -230,6 +243,11 @@ fn reclaim_and_audit(
         outcome.freed.is_superset(&leaks) && outcome.deleted_handles >= leaks.len()
     })?;
     checks.note(stage.row("leaks reclaimed"), progress(operator)?);
+    first_audit(stage, operator, checks)
+}
+
+/// Waits for the first audit, and returns the seconds since the start.
+fn first_audit(stage: &Stage<'_>, operator: &mut Operator, checks: &mut Checks) -> io::Result<f64> {
     operator.wait_for_metrics("done with an audit", |page| {
         sum(page, LAST_AUDIT.name) > 0.0
     })?;
