@@ -378,7 +378,22 @@ impl FamilyAssignment {
         self.ips.len() >= self.requested
     }
 
+    /// Returns the messages, followed by the error that ended the assignment unless they contain it.
+    pub(super) fn causes(&self) -> Vec<String> {
+        let mut causes = self.messages.clone();
+        if let Some(error) = &self.stopped {
+            let reason = crate::error::chain(error);
+            if !causes.iter().any(|cause| cause.contains(&reason)) {
+                causes.push(reason);
+            }
+        }
+        causes
+    }
+
     /// Returns a one-line description of what is missing, and why; `None` if the request was met.
+    ///
+    /// If an [all-or-nothing](AutoAssign::all_or_nothing) request has freed the addresses of this
+    /// family because the other family fell short, the text names that family and its cause.
     pub fn shortfall(&self, family: Family) -> Option<String> {
         if self.is_met() {
             return None;
@@ -389,13 +404,7 @@ impl FamilyAssignment {
             self.requested,
             family.number()
         )];
-        parts.extend(self.messages.iter().cloned());
-        if let Some(error) = &self.stopped {
-            let reason = crate::error::chain(error);
-            if !parts.iter().any(|part| part.contains(&reason)) {
-                parts.push(reason);
-            }
-        }
+        parts.extend(self.causes());
         parts.extend(
             self.reserved_by
                 .iter()

@@ -30,10 +30,13 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
         if handover.undo.is_empty() || is_complete {
             return;
         }
+        // IPv6 is attempted only once IPv4 is complete, so only IPv4 can be freed for the other family.
+        let ipv6_causes = out.v6.as_ref().map(FamilyAssignment::causes);
         let done = self.release_ips(&handover.undo).await;
-        for result in [&mut out.v4, &mut out.v6].into_iter().flatten() {
+        for (result, causes) in [(&mut out.v4, ipv6_causes), (&mut out.v6, None)] {
+            let Some(result) = result else { continue };
             match &done {
-                Ok(report) => result.remove_freed(&report.outcomes),
+                Ok(report) => result.remove_freed(&report.outcomes, causes),
                 Err(e) if !result.ips.is_empty() => result.add_undo_error(e),
                 Err(_) => {}
             }
@@ -47,8 +50,13 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
 }
 
 impl FamilyAssignment {
-    /// Removes the addresses that are no longer allocated, or not to this call.
-    fn remove_freed(&mut self, outcomes: &BTreeMap<IpAddr, Outcome>) {
+    /// Removes the addresses that are no longer allocated, or not to this call. `ipv6_causes` are
+    /// given if the addresses were freed only because those of IPv6 are missing.
+    fn remove_freed(
+        &mut self,
+        outcomes: &BTreeMap<IpAddr, Outcome>,
+        ipv6_causes: Option<Vec<String>>,
+    ) {
         let mut freed = 0;
         for ip in std::mem::take(&mut self.ips) {
             match outcomes.get(&ip.addr()) {
@@ -73,9 +81,15 @@ impl FamilyAssignment {
             }
         }
         if freed > 0 {
-            self.add_message(format!(
-                "assigned addresses freed again because others are missing: {freed}"
-            ));
+            self.add_message(match ipv6_causes {
+                Some(causes) => format!(
+                    "assigned addresses freed again because IPv6 addresses are missing: {}",
+                    causes.join("; ")
+                ),
+                None => {
+                    format!("assigned addresses freed again because others are missing: {freed}")
+                }
+            });
         }
     }
 

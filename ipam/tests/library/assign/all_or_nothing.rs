@@ -65,7 +65,7 @@ fn addresses_that_were_not_used_are_free_at_once_and_in_their_old_order() {
             v4.shortfall(Family::V4),
             Some(format!(
                 "Assigned 0 out of {n4} requested IPv4 addresses; assigned addresses freed again \
-                 because others are missing: {n4}"
+                 because IPv6 addresses are missing: No IPs available in pools: [fd00::/126]"
             ))
         );
         assert!(v6.shortfall(Family::V6).is_some() && v6.stopped.is_none());
@@ -82,6 +82,37 @@ fn addresses_that_were_not_used_are_free_at_once_and_in_their_old_order() {
         let cooling = block.attributes_of(first).map(drop);
         assert_eq!(cooling, Err(BlockError::InCooldown(first)));
     }
+}
+
+#[test]
+fn the_shortfall_of_each_family_names_the_family_that_is_missing() {
+    let shortfalls = |lab: &Lab, request: &AutoAssign| {
+        let got = lab.assign(request).expect("no error");
+        [
+            got.v4.and_then(|v4| v4.shortfall(Family::V4)),
+            got.v6.and_then(|v6| v6.shortfall(Family::V6)),
+        ]
+    };
+    let lab = Lab::new(&["10.0.0.0/30@30", "fd00::/126@126"], &["a"]);
+    let [v4, v6] = shortfalls(&lab, &both().v6(5));
+    assert_eq!(
+        v4.expect("freed"),
+        "Assigned 0 out of 1 requested IPv4 addresses; assigned addresses freed again because \
+         IPv6 addresses are missing: No IPs available in pools: [fd00::/126]"
+    );
+    assert_eq!(
+        v6.expect("missing"),
+        "Assigned 0 out of 5 requested IPv6 addresses; No IPs available in pools: [fd00::/126]; \
+         assigned addresses freed again because others are missing: 4"
+    );
+
+    let [v4, v6] = shortfalls(&lab, &both().v4(5));
+    assert_eq!(
+        v4.expect("missing"),
+        "Assigned 0 out of 5 requested IPv4 addresses; No IPs available in pools: [10.0.0.0/30]; \
+         assigned addresses freed again because others are missing: 4"
+    );
+    assert_eq!(v6, None);
 }
 
 #[test]
@@ -230,6 +261,12 @@ fn addresses_that_may_still_be_allocated_are_part_of_the_result() {
     let got = lab.assign(&both()).expect("an address may be allocated");
     let v6 = got.v6.as_ref().expect("requested");
     assert!(matches!(v6.stopped, Some(Error::UnknownOutcome(_))));
+    let freed = got.v4.as_ref().and_then(|v4| v4.shortfall(Family::V4));
+    let cause = "IPv6 addresses are missing: the outcome of a write is unknown";
+    assert!(
+        freed.as_ref().is_some_and(|text| text.contains(cause)),
+        "{freed:?}"
+    );
     assert_eq!(
         (count(&got.v4), &v6.unknown[..]),
         (0, &[net("fd00::/126")][..])
