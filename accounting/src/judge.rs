@@ -42,6 +42,9 @@ pub struct Allocation {
 const OLDER_THAN_ITS_POD: u32 = 600;
 
 /// Source of facts about the objects that may use an address.
+///
+/// Your own implementation must also provide [`Self::is_outside_default_network`], or a secondary
+/// address in use can count as leaked.
 pub trait Evidence {
     /// Looks up a node.
     fn node(&self, node: NodeId) -> Lookup<()>;
@@ -71,6 +74,11 @@ pub trait Evidence {
     }
     /// Returns whether the handle with which `ip` is allocated to `pod` contains a container id and
     /// a network other than `k8s-pod-network`. A pod may use such an address without reporting it.
+    ///
+    /// **Implement this method to keep the secondary addresses that a pod does not list.** The
+    /// default is `false`, with which [`judge`] calls such an address leaked although it may be in
+    /// use, unless the pod requests its networks in an annotation. A wrapper of another `Evidence`
+    /// must forward the method.
     fn is_outside_default_network(&self, _ip: IpAddr, _pod: PodId) -> bool {
         false
     }

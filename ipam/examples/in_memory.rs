@@ -1,43 +1,103 @@
-//! Assigns an address from a pool in memory, and releases it again.
+//! The IPAM calls of a dual-stack CNI plugin, on a cluster in memory: ADD, a full pool, and DEL.
 //!
 //! `cargo run -p ipam --example in_memory`
 
-use futures::executor::block_on;
-use ipam::model::{Allocatable, Node, NodeKind, Pool, PoolKind};
-use ipam::{AutoAssign, HandleId, Ipam, MemStore, SystemClock, Table, Use};
+use std::net::IpAddr;
 
-fn main() -> Result<(), Box<dyn std::error::Error>> {
-    // A cluster with one node, and a pool of 16 addresses in blocks of 4.
+use ipam::handle_ids::{self, legacy_pod};
+use ipam::model::{Allocatable, ClusterKind, Node, NodeKind, Pool, PoolKind};
+use ipam::{AutoAssign, Clock, Error, Family, HandleId, Ipam, MemStore, SystemClock, Table, Use};
+
+type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
+type Client = Ipam<MemStore, SystemClock>;
+
+const NODE: &str = "node-1";
+const NAMESPACE: &str = "shop";
+
+/// The library ignores the datastore lock, so every ADD and DEL has to check it.
+async fn check_lock(ipam: &Client) -> Result<()> {
+    match Table::<ClusterKind>::get(ipam.store(), &()).await? {
+        Some(row) if row.value.ready == Some(false) => Err("the datastore is locked".into()),
+        _ => Ok(()),
+    }
+}
+
+/// Assigns an address of each family. After an error, the runtime's DEL releases what may be left.
+async fn add(ipam: &Client, pod: &str, container: &str) -> Result<Vec<IpAddr>> {
+    check_lock(ipam).await?;
+    // A garbage collector needs these attributes to recognise a leak.
+    let now = SystemClock.now().format("%F %T%.f +0000 UTC").to_string();
+    let owner = [
+        ("namespace", NAMESPACE),
+        ("pod", pod),
+        ("node", NODE),
+        ("timestamp", &now),
+    ];
+    let request = AutoAssign::new(NODE, Use::Workload)
+        .v4(1)
+        .v6(1)
+        .all_or_nothing()
+        .handle(&handle_ids::pod("k8s-pod-network", container))
+        .attrs(owner.map(|(key, value)| (key.into(), value.into())).into());
+    let assigned = ipam.auto_assign(&request).await?;
+
+    // A full pool is not an error, so check both families.
+    let mut ips = Vec::new();
+    for (family, result) in [(Family::V4, assigned.v4), (Family::V6, assigned.v6)] {
+        let result = result.ok_or_else(|| format!("IPv{} was not attempted", family.number()))?;
+        if let Some(reason) = result.shortfall(family) {
+            return Err(reason.into());
+        }
+        ips.extend(result.ips.iter().map(|ip| ip.addr()));
+    }
+    Ok(ips)
+}
+
+/// Releases the addresses of a sandbox, which may have none, because the runtime repeats DEL.
+async fn del(ipam: &Client, pod: &str, container: &str) -> Result<()> {
+    check_lock(ipam).await?;
+    let current = handle_ids::pod("k8s-pod-network", container);
+    for handle in [current, legacy_pod(NAMESPACE, pod)] {
+        match ipam.release_by_handle(&HandleId::new(&handle)).await {
+            Ok(released) => println!("DEL {pod}: {:?}", released.ips),
+            Err(Error::HandleNotFound(_)) => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(())
+}
+
+/// Returns a cluster with one node, 16 IPv4 addresses and only one IPv6 address.
+async fn cluster() -> Result<MemStore> {
     let store = MemStore::new();
-    let pool = Pool {
-        cidr: "10.0.0.0/28".parse().map_err(|_| String::new()),
-        block_size: 30,
-        node_selector: "all()".into(),
-        namespace_selector: String::new(),
-        allowed_uses: vec!["Workload".into()],
-        manual: false,
-        disabled: false,
-        deleting: false,
-        allocatable: Allocatable::Unstated,
-    };
-    let ipam = Ipam::new(store.clone(), SystemClock);
-    block_on(async {
-        Table::<PoolKind>::create(&store, &"default".into(), pool).await?;
-        let node = Node {
-            labels: Default::default(),
+    for (name, cidr, block_size) in [("v4", "10.0.0.0/28", 30), ("v6", "fd00::1/128", 128)] {
+        let pool = Pool {
+            cidr: Ok(cidr.parse()?),
+            block_size,
+            node_selector: "all()".into(),
+            namespace_selector: String::new(),
+            allowed_uses: vec!["Workload".into()],
+            manual: false,
+            disabled: false,
+            deleting: false,
+            allocatable: Allocatable::Unstated,
         };
-        Table::<NodeKind>::create(&store, &"node-1".into(), node).await?;
+        Table::<PoolKind>::create(&store, &name.into(), pool).await?;
+    }
+    let labels = Default::default();
+    Table::<NodeKind>::create(&store, &NODE.into(), Node { labels }).await?;
+    Ok(store)
+}
 
-        // The network plugin releases the address under the same handle when the pod ends.
-        let request = AutoAssign::new("node-1", Use::Workload)
-            .v4(1)
-            .handle("k8s-pod-network.c1");
-        let assigned = ipam.auto_assign(&request).await?.v4.unwrap_or_default();
-        println!("assigned {:?}", assigned.ips);
-        let released = ipam
-            .release_by_handle(&HandleId::new("k8s-pod-network.c1"))
-            .await?;
-        println!("released {:?}", released.ips);
+fn main() -> Result<()> {
+    futures::executor::block_on(async {
+        let ipam = Ipam::new(cluster().await?, SystemClock);
+        println!("ADD web-0: {:?}", add(&ipam, "web-0", "c0").await?);
+        let refused = add(&ipam, "web-1", "c1").await.expect_err("IPv6 is full");
+        println!("ADD web-1: {}", ipam::error::chain(&*refused));
+        del(&ipam, "web-1", "c1").await?;
+        del(&ipam, "web-0", "c0").await?;
+        println!("ADD web-1: {:?}", add(&ipam, "web-1", "c2").await?);
         Ok(())
     })
 }

@@ -67,9 +67,9 @@
 //! # Concurrency
 //!
 //! Any number of clients may work on one datastore. Every write is conditional on the revision that
-//! was read, and is retried with fresh data after a conflict; see [`modify()`]. Every allocation
-//! also carries a sequence number of its block. A release that was decided on stale data is
-//! refused, because the sequence number no longer matches; see [`Release::exact`].
+//! was read, and most calls retry with fresh data after a conflict; see [`modify()`]. Every
+//! allocation also carries a sequence number of its block. A release that was decided on stale data
+//! is refused, because the sequence number no longer matches; see [`Release::exact`].
 //!
 //! # What a caller must know
 //!
@@ -89,8 +89,9 @@
 //!   Queries that only the store can fail return [`StoreError`], which `?` converts to [`Error`].
 //! * **The lock.** No call looks at `datastoreReady`. Like Calico's, a CNI plugin must read
 //!   [`model::ClusterInfo`] first, and refuse while the datastore is locked.
-//! * **Conflicts.** If another client changed the object first, the library reads it again and
-//!   retries at once, up to 100 times.
+//! * **Conflicts.** If another client changed the object first, most calls read it again and retry
+//!   at once, up to 100 times. [`Ipam::set_config`] and [`Ipam::release_block_affinity`] return the
+//!   conflict instead, because the caller has to decide again.
 //! * **No deadlines.** Cancel a call by dropping its future, which is as safe as a crash.
 //! * **Dual stack.** A request keeps the addresses of one family if those of the other family are
 //!   missing. With [`AutoAssign::all_or_nothing`], it frees them again, without a cooldown.

@@ -157,6 +157,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
 
     /// Returns the utilisation of pools, sorted by name. `wanted` holds names or CIDRs of pools; if
     /// empty, all pools are returned, followed by an entry for the blocks that lie in no pool.
+    /// An entry of `wanted` that matches no pool is ignored, so the result may be empty.
     ///
     /// # Errors
     /// Returns an error if pools, reservations or blocks cannot be read.
@@ -174,7 +175,7 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// # lab.reserve("lower-half", &["10.0.0.0/25"]);
     /// ipam.assign_ip(&AssignIp::new("10.0.0.7".parse()?, "node-1")).await?;
     /// let pools = ipam.utilization(&["10.0.0.0/24"]).await?;
-    /// let counts = &pools[0].counts;
+    /// let counts = &pools.first().ok_or("the pool does not exist")?.counts;
     /// assert_eq!((counts.capacity, counts.in_use, counts.reserved), (256, 1, 128));
     /// assert_eq!(counts.available, 128);
     /// # Ok::<(), Box<dyn std::error::Error>>(())

@@ -29,7 +29,20 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// handle counts more addresses than it has, which [`Ipam::repair`] can correct later.
     ///
     /// # Errors
-    /// See [`Error`]. After [`Error::UnknownOutcome`] the address may be assigned.
+    /// * [`Error::Pool`] with [`PoolError::NotInPool`](crate::pools::PoolError::NotInPool) if no
+    ///   enabled pool contains the address. This call never returns [`Error::NotInPool`].
+    /// * [`Error::Pool`] with [`PoolError::UseNotAllowed`](crate::pools::PoolError::UseNotAllowed)
+    ///   if the pool does not allow the intended use.
+    /// * [`Error::AlreadyAssigned`] if the address is allocated or in its cooldown, even if this
+    ///   handle holds it. With [`AssignIp::max_per_handle`], a repeated request succeeds instead.
+    /// * [`Error::HandleHasOthers`] if other addresses have brought the handle to that limit.
+    /// * [`Error::Block`] if affinity is strict, and the block belongs to another host.
+    /// * [`Error::BlockLimit`] or [`Error::AutoAllocateDisabled`] if the address needs a new block,
+    ///   which the host may not claim; [`Error::InvalidArgument`] if that block overlaps another.
+    /// * [`Error::Store`] if a read failed or a write was refused.
+    /// * [`Error::UnknownOutcome`] if the address may be assigned.
+    ///
+    /// [`Error::HandleBehind`] can wrap these errors. For all others, see [`Error::class`].
     ///
     /// # Examples
     /// With a handle and an owner, the address can be released when its pod is gone. The pool must
