@@ -10,7 +10,7 @@
 // The `api.rs` of a release repeats nearly all checks of its predecessor. So only the newest is
 // kept, and `earlier_api.rs` has the earlier checks that it lacks.
 #[rustfmt::skip]
-#[path = "releases/f44e3f4/api.rs"]
+#[path = "releases/6c26e77/api.rs"]
 mod api;
 #[rustfmt::skip]
 mod earlier_api;
@@ -44,3 +44,4 @@ release!(release_c7daa43, "releases/c7daa43");
 release!(release_09bb50c, "releases/09bb50c");
 release!(release_ea94f9e, "releases/ea94f9e");
 release!(release_f44e3f4, "releases/f44e3f4");
+release!(release_6c26e77, "releases/6c26e77");

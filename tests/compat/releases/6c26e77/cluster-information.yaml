@@ -1,0 +1,1 @@
+../09bb50c/cluster-information.yaml

@@ -1,0 +1,1 @@
+../251a9ad/cluster.yaml

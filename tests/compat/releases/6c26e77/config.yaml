@@ -1,0 +1,1 @@
+../7c01091/config.yaml

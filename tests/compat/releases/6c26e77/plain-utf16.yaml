@@ -1,0 +1,1 @@
+../6dc34e5/plain-utf16.yaml

@@ -1,0 +1,1 @@
+../0d8f45f/saved.yaml
