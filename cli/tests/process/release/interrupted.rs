@@ -19,7 +19,7 @@ use signal_hook::consts::{SIGINT, SIGTERM};
 use crate::support::cluster::text;
 use crate::support::fixtures::of_pod;
 use crate::support::lab::{Lab, lab};
-use crate::support::proxy::{Treatment, while_held};
+use crate::support::proxy::{Treatment, while_held_unless_ended};
 use crate::support::shell::ipamctl;
 
 const CALICO: &str = "/apis/crd.projectcalico.org/v1";
@@ -62,7 +62,9 @@ async fn interrupted(
             assert!(status.expect("runs").success());
         }
     };
-    let output = while_held(lab, treat, program, send).await;
+    let (output, was_resumed) = while_held_unless_ended(lab, treat, program, send).await;
+    let has_ended_at_once = output.status.signal().is_some() && output.stdout.is_empty();
+    assert!(was_resumed || has_ended_at_once, "{output:?}");
     assert_no_crash(&output);
     output
 }

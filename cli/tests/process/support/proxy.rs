@@ -67,6 +67,19 @@ pub async fn while_held<T: Debug + Send + 'static>(
     program: impl FnOnce(&str) -> T + Send + 'static,
     meanwhile: impl Future<Output = ()>,
 ) -> T {
+    let (output, was_resumed) = while_held_unless_ended(lab, treat, program, meanwhile).await;
+    assert!(was_resumed, "the program gave up the request: {output:?}");
+    output
+}
+
+/// Does the same for a program that `meanwhile` may end, which closes the connection of the held
+/// request. Also returns whether the request was still open.
+pub async fn while_held_unless_ended<T: Debug + Send + 'static>(
+    lab: &Lab,
+    treat: impl Fn(&Request) -> Treatment + Send + Sync + 'static,
+    program: impl FnOnce(&str) -> T + Send + 'static,
+    meanwhile: impl Future<Output = ()>,
+) -> (T, bool) {
     let server = Server::of(lab).await;
     let treat = Arc::new(treat);
     let (announce, mut held) = mpsc::unbounded_channel();
@@ -91,8 +104,8 @@ pub async fn while_held<T: Debug + Send + 'static>(
         output = &mut program => panic!("no request was held: {output:?}"),
     };
     meanwhile.await;
-    resume.send(()).expect("held");
-    program.await.expect("ends")
+    let was_resumed = resume.send(()).is_ok();
+    (program.await.expect("ends"), was_resumed)
 }
 
 /// Returns a rule that holds a request for `path` after `skipped` others for it.
