@@ -281,7 +281,8 @@ impl Namings {
                 } => {
                     let workload = workload.as_ref();
                     let has_data = workload.is_some_and(|w| keeps_data(namespace, w));
-                    steps.extend(in_pods(namespace, workload, has_data, pods, key, &list));
+                    let edits = in_pods(namespace, workload, pods, key, &list).into_iter();
+                    steps.extend(edits.map(|step| step.with_data_link(has_data)));
                 }
             }
         }
@@ -324,13 +325,12 @@ fn in_cni_config(facts: &Facts<'_>, family: Family, list: &str) -> [Step; 2] {
 fn in_pods(
     namespace: &str,
     workload: Option<&Workload>,
-    keeps_data: bool,
     pods: &[String],
     key: &str,
     list: &str,
 ) -> Vec<Step> {
     // A change of the template would also replace running pods, whose successors were not tried.
-    let mut text = match workload {
+    let text = match workload {
         Some(Workload { kind, name, .. }) => {
             // An instance has no template, and bears the name of its virtual machine.
             let kind = match kind.as_str() {
@@ -344,18 +344,13 @@ fn in_pods(
         }
         None => "specify the pool in the pod's annotation".into(),
     };
-    let mut runbook = runbooks::RESTART;
-    if keeps_data {
-        runbook = runbooks::DATA;
-        text += &format!(", which keeps data (see {runbook})");
-    }
     if pods.is_empty() {
         return vec![Step::see(
             format!(
                 "set the annotation {key} to {list} in the pod template. This restarts the pods, \
                  and bypasses disruption budgets"
             ),
-            runbook,
+            runbooks::RESTART,
         )];
     }
     let annotate = |pods: &[String]| {

@@ -17,6 +17,7 @@ use crate::message::{
     is_ipam_error, lacks_calico_node, of_plugin, other_network, precedes_allocation,
     refers_to_plugin,
 };
+use crate::rollout::needs_data_runbook;
 use crate::waiting::stall::is_recent;
 use crate::{Facts, Requests};
 
@@ -33,6 +34,8 @@ pub(crate) struct Pod<'a> {
     pub facts: &'a PodFacts,
     /// Known only for a waiting pod whose requests were read.
     pub controller: Option<&'a Workload>,
+    /// Whether the pod is known to keep data.
+    pub keeps_data: bool,
     pub request: Result<PodRequest, InvalidAnnotation>,
     pub is_young: bool,
     /// Whether calico-node may still be starting on its node.
@@ -161,13 +164,15 @@ pub(crate) fn find_pod<'a>(
     let Lookup::Seen(facts) = cache.pod(id) else {
         return None;
     };
+    let controller = controller_of_waiting(&dump.requests, namespace, name);
     Some(Pod {
         id,
         namespace,
         name,
         node: facts.node?,
         facts,
-        controller: controller_of_waiting(&dump.requests, namespace, name),
+        controller,
+        keeps_data: needs_data_runbook(&dump.requests, namespace, name, controller),
         request: dump.requests.of(namespace, name),
         is_young: false,
         is_node_joining: false,
@@ -218,6 +223,7 @@ pub(crate) fn stuck_by_cache<'a>(facts: &Facts<'a>) -> Vec<Pod<'a>> {
                 node,
                 facts: pod,
                 controller: None,
+                keeps_data: false,
                 request: RequestAnnotations::default().request(None),
                 is_young: false,
                 is_node_joining: false,

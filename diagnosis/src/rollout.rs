@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use ipam_objects::requests::{PodRequests, keeps_data};
 use ipam_objects::workloads::Workload;
 
+use crate::machines::VmPod;
 use crate::{Step, changes};
 
 /// Returns whether `kubectl rollout restart` replaces the pods of a workload.
@@ -13,21 +14,29 @@ pub(crate) fn rolls(workload: &Workload) -> bool {
     kinds.into_iter().any(|kind| workload.is("apps", kind))
 }
 
-/// The Deployments and StatefulSets that have a pod which keeps data.
-///
-/// No command may roll them out. A rollout waits only until a pod is ready, and so can stop one
-/// member of a storage system or database while another is down or still recovering.
+/// Returns whether a pod keeps data. Virtual machines are left out, because they have their own
+/// runbook.
+pub(crate) fn needs_data_runbook(
+    requests: &PodRequests,
+    namespace: &str,
+    pod: &str,
+    controller: Option<&Workload>,
+) -> bool {
+    keeps_data(requests, namespace, pod) && VmPod::classify(pod, controller).is_none()
+}
+
+/// The workloads that have a pod which keeps data.
 pub(crate) struct DataWorkloads<'a>(BTreeSet<(&'a str, &'a Workload)>);
 
 impl<'a> DataWorkloads<'a> {
     pub(crate) fn new(requests: &'a PodRequests) -> Self {
         let mut all = BTreeSet::new();
         for (group, mut pods) in requests.groups() {
+            let namespace = group.namespace.as_str();
             if let Some(workload) = &group.workload
-                && (workload.is("apps", "Deployment") || workload.is("apps", "StatefulSet"))
-                && pods.any(|pod| keeps_data(requests, &group.namespace, pod))
+                && pods.any(|pod| needs_data_runbook(requests, namespace, pod, Some(workload)))
             {
-                all.insert((group.namespace.as_str(), workload));
+                all.insert((namespace, workload));
             }
         }
         Self(all)
@@ -37,9 +46,18 @@ impl<'a> DataWorkloads<'a> {
         self.0.contains(&(namespace, workload))
     }
 
+    /// Returns whether a workload is a Deployment or StatefulSet that keeps data.
+    ///
+    /// A rollout waits only until a pod is ready, and so can stop one member of a storage system or
+    /// database while another is down or still recovering.
+    pub(crate) fn forbid_rollout(&self, namespace: &str, workload: &Workload) -> bool {
+        (workload.is("apps", "Deployment") || workload.is("apps", "StatefulSet"))
+            && self.contains(namespace, workload)
+    }
+
     /// Returns whether a command may roll out a workload.
     pub(crate) fn permit_rollout(&self, namespace: &str, workload: &Workload) -> bool {
-        rolls(workload) && !self.contains(namespace, workload)
+        rolls(workload) && !self.forbid_rollout(namespace, workload)
     }
 }
 

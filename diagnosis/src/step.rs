@@ -6,6 +6,8 @@ use ipam::audit::Assigner;
 use ipam_objects::text::{one_line, quoted};
 use serde::{Deserialize, Serialize};
 
+use crate::runbooks;
+
 /// One thing to do.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Step {
@@ -72,6 +74,15 @@ impl Step {
     #[must_use]
     pub fn with_effect(mut self, effect: impl Into<String>) -> Self {
         self.effect = Some(effect.into());
+        self
+    }
+
+    /// Links the runbook for pods that keep data, if the step leads to the replacement of such a pod.
+    #[must_use]
+    pub(crate) fn with_data_link(mut self, keeps_data: bool) -> Self {
+        if keeps_data {
+            self.text += &format!(" (for pods that keep data, see {})", runbooks::DATA);
+        }
         self
     }
 

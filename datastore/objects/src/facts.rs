@@ -500,11 +500,6 @@ impl CoreObject {
         (self.metadata.iter()).any(|m| m.deletion_timestamp.is_some())
     }
 
-    /// Returns whether a pod has a `persistentVolumeClaim` or `hostPath` volume.
-    pub(crate) fn keeps_data(&self) -> bool {
-        self.spec.as_ref().is_some_and(|s| !s.volumes.is_empty())
-    }
-
     /// Returns the workload that controls a pod.
     pub(crate) fn workload(&self) -> Option<Workload> {
         let metadata = self.metadata.as_ref()?;

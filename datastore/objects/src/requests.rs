@@ -164,6 +164,8 @@ pub struct PodRequests {
     groups: BTreeMap<PodGroup, String>,
     /// The pods that keep data in a volume, as `namespace/name`.
     with_data: BTreeSet<String>,
+    /// Those of them that are still starting, or whose containers are down.
+    down_with_data: BTreeSet<String>,
     templates: BTreeSet<Template>,
     pub(crate) networks: Networks,
     has_undecodable_namespace: bool,
@@ -187,6 +189,8 @@ pub enum Requester {
         waits: bool,
         /// Whether it has a `persistentVolumeClaim` or `hostPath` volume.
         keeps_data: bool,
+        /// Whether it is still starting, or none of its containers runs.
+        is_down: bool,
         /// Why its sandbox has to be removed, if it has to.
         teardown: Option<Teardown>,
         /// The families that the pod has got without naming its addresses.
@@ -220,6 +224,7 @@ impl Requester {
             },
             waits,
             keeps_data: pod.keeps_data(),
+            is_down: pod.is_down(),
             teardown: Teardown::new(pod, facts),
             served: (!waits && !chooses.contains(&true)).then_some(families),
         })
@@ -322,6 +327,13 @@ pub fn keeps_data(requests: &PodRequests, namespace: &str, pod: &str) -> bool {
     requests.with_data.contains(&format!("{namespace}/{pod}"))
 }
 
+/// Returns whether a pod [keeps data](keeps_data), but is still starting or has no running container.
+pub fn is_down_with_data(requests: &PodRequests, namespace: &str, pod: &str) -> bool {
+    requests
+        .down_with_data
+        .contains(&format!("{namespace}/{pod}"))
+}
+
 /// Returns the addresses that annotations request, on any network and with or without IPAM.
 pub fn fixed_addresses(annotations: &RequestAnnotations) -> impl Iterator<Item = IpAddr> {
     [ADDRESSES, NO_IPAM, FLOATING]
@@ -372,11 +384,17 @@ pub fn add_requester(requests: &mut PodRequests, namespace: &str, name: &str, ob
             group,
             waits,
             keeps_data,
+            is_down,
             teardown,
             served,
         } => {
             if keeps_data {
                 requests.with_data.insert(format!("{namespace}/{name}"));
+            }
+            if keeps_data && is_down {
+                requests
+                    .down_with_data
+                    .insert(format!("{namespace}/{name}"));
             }
             if waits {
                 requests

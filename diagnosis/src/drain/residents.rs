@@ -89,10 +89,10 @@ impl Remedy {
     /// Returns whether the user has to replace pods for the remedy, with or without a workload.
     /// Virtual machines have their own runbook.
     pub(super) fn leaves_replacement_to_user(self) -> bool {
-        self.is_replacement_by_hand()
+        self.forbids_restart()
             || matches!(
                 self,
-                Self::FixedAddress | Self::NoController | Self::StaticPod
+                Self::DeletePods | Self::NoController | Self::StaticPod
             )
     }
 

@@ -11,7 +11,7 @@ use ipam_accounting::Evidence as _;
 use ipam_accounting::facts::{NodeId, OwnerClass, PodId};
 use ipam_inspect::named_pools::cidrs_of_pools;
 use ipam_objects::capabilities::checks_use_of_fixed_addresses;
-use ipam_objects::requests::{PodGroup, PodRequest, keeps_data};
+use ipam_objects::requests::{PodGroup, PodRequest, is_down_with_data, keeps_data};
 use ipam_objects::workloads::Workload;
 
 use crate::cut_off::nodes_without_tunnel;
@@ -21,7 +21,7 @@ use crate::naming::Naming;
 use crate::need::{Need, Tight, TunnelNeeds, index_of, relevant_labels, usual_families};
 use crate::pending::waiting_pods;
 use crate::placement::{Host, Placement, Shortfall};
-use crate::rollout::DataWorkloads;
+use crate::rollout::{DataWorkloads, needs_data_runbook};
 use crate::trial::Trial;
 use crate::{Affected, Command, Facts, Requests, Step, runbooks};
 
@@ -53,15 +53,30 @@ pub(crate) enum Obstacle {
 impl Obstacle {
     /// Returns one step for each obstacle, which names its pods.
     pub(crate) fn steps(facts: &Facts<'_>, pods: &[(PodId, Self)]) -> Vec<Step> {
-        let mut names = BTreeMap::<Self, Vec<&str>>::new();
+        let mut by_obstacle = BTreeMap::<Self, Vec<PodId>>::new();
         for &(pod, obstacle) in pods {
-            names
-                .entry(obstacle)
-                .or_default()
-                .push(facts.cache.pod_text(pod));
+            by_obstacle.entry(obstacle).or_default().push(pod);
         }
-        let step = |(obstacle, pods): (Self, _)| obstacle.step(&Affected::of(pods).phrase(NAMED));
-        names.into_iter().map(step).collect()
+        let has_data = |pod: &PodId| {
+            let (namespace, name) = facts.cache.pod_name(*pod);
+            let requests = facts.requests.map(|requests| &requests.dump.requests);
+            requests.is_some_and(|requests| needs_data_runbook(requests, namespace, name, None))
+        };
+        let step = |(obstacle, pods): (Self, Vec<PodId>)| {
+            let names = pods.iter().map(|pod| facts.cache.pod_text(*pod));
+            obstacle
+                .step(&Affected::of(names).phrase(NAMED))
+                .with_data_link(obstacle.is_left_to_user() && pods.iter().any(has_data))
+        };
+        by_obstacle.into_iter().map(step).collect()
+    }
+
+    /// Returns whether the user removes the obstacle in a way that also replaces the pod.
+    fn is_left_to_user(self) -> bool {
+        matches!(
+            self,
+            Self::FixedAddress | Self::InvalidRequest | Self::Static
+        )
     }
 
     fn step(self, pods: &str) -> Step {
@@ -190,9 +205,14 @@ impl<'a> Successors<'a> {
     pub(super) fn keeps_data(&self, pod: PodId) -> bool {
         let (namespace, name) = self.facts.cache.pod_name(pod);
         keeps_data(&self.requests.dump.requests, namespace, name)
-            || self
-                .workload(pod)
-                .is_some_and(|(_, workload)| self.data_workloads.contains(namespace, workload))
+            || self.workload(pod).is_some_and(|(_, workload)| {
+                self.data_workloads.forbid_rollout(namespace, workload)
+            })
+    }
+
+    fn is_down(&self, pod: PodId) -> bool {
+        let (namespace, name) = self.facts.cache.pod_name(pod);
+        is_down_with_data(&self.requests.dump.requests, namespace, name)
     }
 
     /// Returns the Deployment or ReplicaSet of a pod that keeps data, if none of its other pods is
@@ -202,12 +222,16 @@ impl<'a> Successors<'a> {
         let (namespace, workload) = self.workload(pod)?;
         let replaces_at_once =
             workload.is("apps", "Deployment") || workload.is("apps", "ReplicaSet");
-        let is_alone = self
-            .replicas(namespace, workload)
-            .iter()
-            .all(|other| *other == pod || !self.is_running(*other));
-        (replaces_at_once && is_alone && self.keeps_data(pod) && !self.is_terminating(pod))
-            .then_some(workload)
+        if !replaces_at_once || !self.keeps_data(pod) || self.is_terminating(pod) {
+            return None;
+        }
+        // The new pod of a stuck rollout does not count, but replicas that are all down do.
+        let is_down = self.is_down(pod);
+        let is_peer = |other: &PodId| {
+            *other != pod && self.is_running(*other) && (is_down || !self.is_down(*other))
+        };
+        let has_peer = self.replicas(namespace, workload).iter().any(is_peer);
+        (!has_peer).then_some(workload)
     }
 
     pub(super) fn other_ipam(&self, pod: PodId) -> Option<OtherIpam> {

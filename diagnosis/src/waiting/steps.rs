@@ -263,13 +263,14 @@ fn edit_pod(pod: &Pod<'_>, text: &str) -> Step {
         .value(pod.namespace)
         .value(pod.name);
     let text = format!("{text}. Make the same change in the pod's template, if it has one");
-    Step::run(text, command)
+    Step::run(text, command).with_data_link(pod.keeps_data)
 }
 
 /// Returns the step that ends a pod which does not run.
 fn end_pod(pod: &Pod<'_>, text: &str) -> Step {
     if pod.facts.mirror {
-        return Step::see("restart the static pod", runbooks::RESTART);
+        return Step::see("restart the static pod", runbooks::RESTART)
+            .with_data_link(pod.keeps_data);
     }
     match VmPod::classify(pod.name, pod.controller) {
         Some(VmPod::Launcher) => Step::see(
@@ -280,7 +281,8 @@ fn end_pod(pod: &Pod<'_>, text: &str) -> Step {
             "stop the virtual machine to which the pod belongs",
             runbooks::VMS,
         ),
-        None => Step::run(text, changes::delete_pod(pod.namespace, pod.name)),
+        None => Step::run(text, changes::delete_pod(pod.namespace, pod.name))
+            .with_data_link(pod.keeps_data),
     }
 }
 

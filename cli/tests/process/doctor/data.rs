@@ -4,6 +4,7 @@ use ipam_tests::lab::cluster::{Cluster, annotated};
 use serde_json::{Value, json};
 
 use crate::drain::data::{RUNBOOK, claim, host_path, of_workload, scratch};
+use crate::drain::owned;
 use crate::support::cluster::{printed, text};
 use crate::support::diagnosed::{Diagnosed, printed_problem};
 use crate::support::fixtures::{full, not_ready, of_pod};
@@ -83,7 +84,12 @@ fn only_another_running_pod_shows_that_a_deployment_shares_its_data() {
     let ten = (1..10).fold(alone(), |all, n| with_replica(all, n, json!({})));
     let mut without_nodes = pair();
     without_nodes.0.retain(|object| object["kind"] != "Node");
-    for cluster in [pair(), ten, without_nodes] {
+    let crashing = || {
+        let state = json!({"waiting": {"reason": "CrashLoopBackOff"}});
+        json!({"status": {"containerStatuses": [{"state": state}]}})
+    };
+    let both_crashing = pair().with(crashing()).change("Pod", crashing());
+    for cluster in [pair(), ten, without_nodes, both_crashing] {
         assert_eq!(advice(&cluster).commands(), [DELETE]);
     }
     let terminating = || json!({"metadata": {"deletionTimestamp": NOW}});
@@ -95,6 +101,9 @@ fn only_another_running_pod_shows_that_a_deployment_shares_its_data() {
         pair().with(terminating()),
         of_workload(stranded_predecessor, "Deployment", "db", &[claim()]),
         pair().with(json!({"status": {"phase": "Failed"}})),
+        pair().with(json!({"status": {"phase": "Pending"}})),
+        pair().with(crashing()),
+        alone().with(crashing()),
         with_replica(alone(), 1, not_ready()),
         of_workload(pair(), "Deployment", "other", &[claim()]),
     ] {
@@ -114,19 +123,37 @@ fn the_guards_of_a_deletion_also_hold_back_the_runbook() {
 }
 
 #[test]
-fn a_step_that_changes_the_template_of_a_workload_with_data_links_the_runbook() {
-    let requesting = |volume: Value| {
-        let cluster = full(0)
+fn every_step_that_leads_to_the_replacement_of_a_pod_with_data_links_the_runbook() {
+    let wording = wording!();
+    let waiting = |pools: &str| {
+        full(0)
             .waiting("w", "a")
-            .with(annotated("ipv4pools", r#"["p"]"#));
-        let found = Diagnosed::of(&of_workload(cluster, "Deployment", "db", &[volume]), &[]);
-        printed_problem(&found.problems()[0])
+            .with(annotated("ipv4pools", pools))
     };
-    requesting(claim())
-        .mentions(&["Deployment db", RUNBOOK])
-        .worded(&wording!());
-    requesting(scratch())
-        .mentions(&["Deployment db"])
+    let running = || stranded("Deployment", scratch());
+    let of_operator = owned("postgresql.cnpg.io/v1", "Cluster", "db");
+    for cluster in [
+        of_workload(waiting(r#"["p"]"#), "Deployment", "db", &[]),
+        waiting(r#"["p"]"#).with(of_operator),
+        waiting("invalid"),
+        full(0).waiting("w", "deleted"),
+        running().with(annotated("ipAddrs", r#"["10.0.0.0"]"#)),
+        running().with(annotated("ipv4pools", "invalid")),
+        running().annotated("kubernetes.io/config.mirror", "x"),
+    ] {
+        let with = |volume: Value| {
+            let found = Diagnosed::of(&cluster.clone().spec(json!({"volumes": [volume]})), &[]);
+            printed_problem(&found.problems()[0])
+        };
+        with(claim()).mentions(&[RUNBOOK]).worded(&wording);
+        with(scratch()).omits(&[RUNBOOK]);
+    }
+
+    let machine = waiting(r#"["p"]"#)
+        .with(owned("kubevirt.io/v1", "VirtualMachineInstance", "vm"))
+        .spec(json!({"volumes": [claim()]}));
+    printed(&machine, "doctor")
+        .mentions(&["VirtualMachine vm"])
         .omits(&[RUNBOOK]);
 }
 

@@ -329,6 +329,10 @@ fn every_step_that_has_the_user_replace_a_pod_with_data_links_its_runbook() {
             of_operator().with(annotated("ipv4pools", OLD)),
         ),
         ("fixed-address", of_operator().with(fixed)),
+        (
+            "invalid-annotation",
+            of_operator().with(annotated("ipv4pools", "invalid")),
+        ),
         ("no-controller", resident()),
         (
             "static-pod",

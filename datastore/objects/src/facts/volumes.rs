@@ -1,10 +1,12 @@
-//! The kinds of volumes in which a pod keeps data.
+//! The kinds of volumes in which a pod keeps data, and whether the pod is using them.
 
 use std::fmt;
 
 use serde::de::{IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::json;
+
+use super::CoreObject;
 
 /// Which kinds of lasting volumes a pod has.
 ///
@@ -100,6 +102,20 @@ impl<'de> Visitor<'de> for VolumesVisitor {
 
     fn visit_f64<E>(self, _: f64) -> Result<DataVolumes, E> {
         Ok(DataVolumes::default())
+    }
+}
+
+impl CoreObject {
+    /// Returns whether a pod has a `persistentVolumeClaim` or `hostPath` volume.
+    pub(crate) fn keeps_data(&self) -> bool {
+        self.spec.as_ref().is_some_and(|s| !s.volumes.is_empty())
+    }
+
+    /// Returns whether a pod is still `Pending`, or reports containers of which none runs. Such a pod
+    /// does not show that several pods can share its volumes.
+    pub(crate) fn is_down(&self) -> bool {
+        let phase = self.status.as_ref().and_then(|s| s.phase.as_deref());
+        phase == Some("Pending") || self.containers().next().is_some() && !self.runs()
     }
 }
 

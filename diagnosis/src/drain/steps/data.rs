@@ -25,7 +25,7 @@ impl<'a> Plan<'a> {
         let data_workloads = &self.residents.data_workloads;
         resident
             .workload_name()
-            .is_some_and(|name| data_workloads.contains(name.namespace, name.workload))
+            .is_some_and(|name| data_workloads.forbid_rollout(name.namespace, name.workload))
     }
 
     /// Returns the sentences for a step in which the user replaces the pods of these residents, if
@@ -39,7 +39,8 @@ impl<'a> Plan<'a> {
         residents.iter().any(has_data).then(|| {
             format!(
                 " Before you replace a pod that keeps data, make sure that {}. Deleting a \
-                 Deployment's only pod starts a second pod on the same data, so follow {}.",
+                 Deployment's only pod starts a second pod on the same data. For every pod that \
+                 keeps data, follow {}.",
                 rollout::STORAGE_HEALTH,
                 runbooks::DATA
             )

@@ -164,8 +164,8 @@ impl<'a> Draft<'a> {
                 && let Some(first) = steps.first_mut()
             {
                 let condition = format!(
-                    "these pods may have addresses outside the pool that they request, and that no \
-                     existing pool will do (see {})",
+                    "these pods are allowed to have addresses outside the pool that they request, \
+                     and that no existing pool will do (see {})",
                     runbooks::REQUESTED_POOL
                 );
                 first.conditions.insert(0, condition);

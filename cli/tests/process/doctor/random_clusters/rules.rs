@@ -115,7 +115,10 @@ fn address_of_two_pools(world: &World) -> Option<IpAddr> {
 pub fn of_data(command: &Command, record: &Record) -> Option<Breach> {
     let is_single_writer = |name: &&String| {
         record.pod(name).is_some_and(|pod| {
-            let mut running = record.pods.iter().filter(|other| other.sandbox.is_some());
+            let mut running = record
+                .pods
+                .iter()
+                .filter(|other| other.sandbox.is_some() && (pod.is_crashing || !other.is_crashing));
             record.keeps_data(pod)
                 && pod.sandbox.is_some()
                 && running.all(|other| other.name == pod.name || other.controller != pod.controller)
