@@ -17,8 +17,8 @@ const NAMESPACE: &str = "shop";
 /// The library ignores the datastore lock, so every ADD and DEL has to check it.
 async fn check_lock(ipam: &Client) -> Result<()> {
     match Table::<ClusterKind>::get(ipam.store(), &()).await? {
-        Some(row) if row.value.ready == Some(false) => Err("the datastore is locked".into()),
-        _ => Ok(()),
+        Some(row) if row.value.ready != Some(false) => Ok(()),
+        _ => Err("the datastore is locked, or not ready".into()),
     }
 }
 
@@ -33,10 +33,13 @@ async fn add(ipam: &Client, pod: &str, container: &str) -> Result<Vec<IpAddr>> {
         ("node", NODE),
         ("timestamp", &now),
     ];
+    // Read these from the Namespace, because pools can select them.
+    let labels = [("kubernetes.io/metadata.name".into(), NAMESPACE.into())];
     let request = AutoAssign::new(NODE, Use::Workload)
         .v4(1)
         .v6(1)
         .all_or_nothing()
+        .namespace(labels.into())
         .handle(&handle_ids::pod("k8s-pod-network", container))
         .attrs(owner.map(|(key, value)| (key.into(), value.into())).into());
     let assigned = ipam.auto_assign(&request).await?;
@@ -86,6 +89,7 @@ async fn cluster() -> Result<MemStore> {
     }
     let labels = Default::default();
     Table::<NodeKind>::create(&store, &NODE.into(), Node { labels }).await?;
+    Table::<ClusterKind>::create(&store, &(), Default::default()).await?;
     Ok(store)
 }
 

@@ -55,10 +55,11 @@ impl<S: Datastore, C: Clock> Ipam<S, C> {
     /// IPv6 is not attempted if IPv4 ends with an error, or falls short in an all-or-nothing
     /// request. `v6` is then `None` although IPv6 was requested, so treat that as a shortfall.
     ///
-    /// **A repeated request takes more addresses**, even with the same handle. With
-    /// [`AutoAssign::max_per_handle`], it returns the handle's addresses instead. That option
-    /// excludes `all_or_nothing`, so release the handle of a failed all-or-nothing request before
-    /// you repeat it. The crate's example `in_memory` shows a whole dual-stack caller.
+    /// **A repeated request takes more addresses**, even with the same handle. Once the handle is
+    /// at its [`AutoAssign::max_per_handle`], the request returns the handle's addresses instead.
+    /// That option excludes `all_or_nothing`, so before you repeat an all-or-nothing request, look
+    /// up [the handle's addresses](Self::ips_by_handle), and use or release them. The crate's
+    /// example `in_memory` shows a whole dual-stack caller.
     ///
     /// Each address has the prefix length of its block, such as /26, unless
     /// [the handle already held it](FamilyAssignment::ips). Use [`IpNet::addr`](crate::IpNet::addr)
