@@ -132,9 +132,11 @@ pub fn paced(options: &Options, checks: &mut Checks) -> io::Result<()> {
             "×",
         );
         first_audit(&stage, &mut operator, checks)?;
+        // An audit needs one list, so a count of 0 is a missing figure.
+        let lists = handle_lists() - earlier_lists;
         checks.at_most(
             stage.row("lists of handles"),
-            Some(f64::from(handle_lists() - earlier_lists)),
+            (lists > 0).then(|| f64::from(lists)),
             1.0,
             "lists",
         );
