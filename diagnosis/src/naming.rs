@@ -1,6 +1,5 @@
 //! Pools that a pod, its namespace or the CNI configuration names, and how to name others.
 
-use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
@@ -9,14 +8,14 @@ use ipam::model::PoolKind;
 use ipam::pools::{Family, PoolState, Use};
 use ipam_inspect::named_pools::cidrs_of_pools;
 use ipam_objects::networks::CALICO_CONFIG;
-use ipam_objects::requests::{POOLS, PodGroup};
+use ipam_objects::requests::{POOLS, PodGroup, pods_of_workload};
 use ipam_objects::workloads::Workload;
 use ipnet::IpNet;
 use serde_json::json;
 
 use crate::calico_node::DaemonSet;
 use crate::fatal_reservation::FatalReservation;
-use crate::rollout::DataWorkloads;
+use crate::rollout::needs_data_runbook;
 use crate::{Affected, Facts, Step, changes, runbooks};
 
 /// Maximum number of objects that one command names.
@@ -262,14 +261,6 @@ impl Namings {
         let key = POOLS[usize::from(family == Family::V6)];
         let mut namespaces = BTreeMap::<String, Vec<&str>>::new();
         let mut steps = Vec::new();
-        let data_workloads = LazyCell::new(|| {
-            let requests = facts.requests?;
-            Some(DataWorkloads::new(&requests.dump.requests))
-        });
-        let keeps_data = |namespace: &str, workload: &Workload| {
-            let all = data_workloads.as_ref();
-            all.is_some_and(|all| all.contains(namespace, workload))
-        };
         for (naming, pods) in &self.0 {
             let list = json!(new(&naming.entries)).to_string();
             match &naming.by {
@@ -280,7 +271,7 @@ impl Namings {
                     workload,
                 } => {
                     let workload = workload.as_ref();
-                    let has_data = workload.is_some_and(|w| keeps_data(namespace, w));
+                    let has_data = workload.is_some_and(|w| keeps_data(facts, namespace, w));
                     let edits = in_pods(namespace, workload, pods, key, &list).into_iter();
                     steps.extend(edits.map(|step| step.with_data_link(has_data)));
                 }
@@ -305,6 +296,15 @@ pub(crate) fn namespaces_of(step: &Step) -> &[String] {
         Some([names @ .., _annotation]) => names,
         _ => &[],
     }
+}
+
+/// Returns whether a workload of any kind has a pod that keeps data.
+fn keeps_data(facts: &Facts<'_>, namespace: &str, workload: &Workload) -> bool {
+    facts.requests.is_some_and(|requests| {
+        let requests = &requests.dump.requests;
+        pods_of_workload(requests, namespace, workload)
+            .any(|pod| needs_data_runbook(requests, namespace, pod, Some(workload)))
+    })
 }
 
 fn in_cni_config(facts: &Facts<'_>, family: Family, list: &str) -> [Step; 2] {

@@ -25,18 +25,21 @@ pub(crate) fn needs_data_runbook(
     keeps_data(requests, namespace, pod) && VmPod::classify(pod, controller).is_none()
 }
 
-/// The workloads that have a pod which keeps data.
+/// The Deployments and StatefulSets that have a pod which keeps data.
+///
+/// No command may roll them out. A rollout waits only until a pod is ready, and so can stop one
+/// member of a storage system or database while another is down or still recovering.
 pub(crate) struct DataWorkloads<'a>(BTreeSet<(&'a str, &'a Workload)>);
 
 impl<'a> DataWorkloads<'a> {
     pub(crate) fn new(requests: &'a PodRequests) -> Self {
         let mut all = BTreeSet::new();
         for (group, mut pods) in requests.groups() {
-            let namespace = group.namespace.as_str();
             if let Some(workload) = &group.workload
-                && pods.any(|pod| needs_data_runbook(requests, namespace, pod, Some(workload)))
+                && (workload.is("apps", "Deployment") || workload.is("apps", "StatefulSet"))
+                && pods.any(|pod| keeps_data(requests, &group.namespace, pod))
             {
-                all.insert((namespace, workload));
+                all.insert((group.namespace.as_str(), workload));
             }
         }
         Self(all)
@@ -46,18 +49,9 @@ impl<'a> DataWorkloads<'a> {
         self.0.contains(&(namespace, workload))
     }
 
-    /// Returns whether a workload is a Deployment or StatefulSet that keeps data.
-    ///
-    /// A rollout waits only until a pod is ready, and so can stop one member of a storage system or
-    /// database while another is down or still recovering.
-    pub(crate) fn forbid_rollout(&self, namespace: &str, workload: &Workload) -> bool {
-        (workload.is("apps", "Deployment") || workload.is("apps", "StatefulSet"))
-            && self.contains(namespace, workload)
-    }
-
     /// Returns whether a command may roll out a workload.
     pub(crate) fn permit_rollout(&self, namespace: &str, workload: &Workload) -> bool {
-        rolls(workload) && !self.forbid_rollout(namespace, workload)
+        rolls(workload) && !self.contains(namespace, workload)
     }
 }
 

@@ -321,6 +321,28 @@ pub fn controller_of_waiting<'a>(
     group.workload.as_ref()
 }
 
+/// Returns the names of the pods of a workload that have or need a sandbox.
+pub fn pods_of_workload<'a>(
+    requests: &'a PodRequests,
+    namespace: &'a str,
+    workload: &'a Workload,
+) -> impl Iterator<Item = &'a str> {
+    // The groups are sorted by namespace and workload, and none of a workload precedes this one.
+    let first = PodGroup {
+        namespace: namespace.into(),
+        workload: Some(workload.clone()),
+        annotations: RequestAnnotations::default(),
+        is_deleted: false,
+    };
+    requests
+        .groups
+        .range(first..)
+        .take_while(move |(group, _)| {
+            group.namespace == namespace && group.workload.as_ref() == Some(workload)
+        })
+        .flat_map(|(_, names)| names.split_terminator(END))
+}
+
 /// Returns whether a pod has a `persistentVolumeClaim` or `hostPath` volume. The dumps of version
 /// 0.1.11 and earlier do not show that.
 pub fn keeps_data(requests: &PodRequests, namespace: &str, pod: &str) -> bool {

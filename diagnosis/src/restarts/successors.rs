@@ -205,9 +205,9 @@ impl<'a> Successors<'a> {
     pub(super) fn keeps_data(&self, pod: PodId) -> bool {
         let (namespace, name) = self.facts.cache.pod_name(pod);
         keeps_data(&self.requests.dump.requests, namespace, name)
-            || self.workload(pod).is_some_and(|(_, workload)| {
-                self.data_workloads.forbid_rollout(namespace, workload)
-            })
+            || self
+                .workload(pod)
+                .is_some_and(|(_, workload)| self.data_workloads.contains(namespace, workload))
     }
 
     fn is_down(&self, pod: PodId) -> bool {

@@ -16,7 +16,7 @@
 //! | change a pool annotation, start a probe pod | The pods can get addresses from the other pools. |
 //! | delete a running pod, roll out a workload | The replacement pods can get addresses, and `Successors::harm` finds nothing. |
 //! | delete a running pod that keeps data | In addition, it is not the only running pod of its Deployment or ReplicaSet. |
-//! | roll out a workload, change its template | In addition, the `DataWorkloads` permit the rollout. |
+//! | roll out a workload, change its template | In addition, it is none of the `DataWorkloads`. |
 //! | delete a pod that is not running | The pod is not static and does not belong to a virtual machine. |
 //! | disable a pool, replace a running pod, restart calico-node | In addition, there is no `FatalReservation`. |
 

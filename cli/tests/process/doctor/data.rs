@@ -149,6 +149,14 @@ fn every_step_that_leads_to_the_replacement_of_a_pod_with_data_links_the_runbook
         with(scratch()).omits(&[RUNBOOK]);
     }
 
+    let neighbour = of_workload(waiting(r#"["p"]"#), "Deployment", "api", &[]).waiting("x", "a");
+    printed(
+        &of_workload(neighbour, "Deployment", "db", &[claim()]),
+        "doctor",
+    )
+    .mentions(&["Deployment api"])
+    .omits(&[RUNBOOK]);
+
     let machine = waiting(r#"["p"]"#)
         .with(owned("kubevirt.io/v1", "VirtualMachineInstance", "vm"))
         .spec(json!({"volumes": [claim()]}));

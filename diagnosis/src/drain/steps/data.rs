@@ -25,7 +25,7 @@ impl<'a> Plan<'a> {
         let data_workloads = &self.residents.data_workloads;
         resident
             .workload_name()
-            .is_some_and(|name| data_workloads.forbid_rollout(name.namespace, name.workload))
+            .is_some_and(|name| data_workloads.contains(name.namespace, name.workload))
     }
 
     /// Returns the sentences for a step in which the user replaces the pods of these residents, if
