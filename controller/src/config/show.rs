@@ -62,6 +62,10 @@ pub(super) fn plain(value: &Value) -> String {
     }
 }
 
+/// A longer value, such as a list of opt-outs, extends beyond its column. Rust panics if it has to
+/// pad a text to more than 65,535 characters.
+const MAX_VALUE_WIDTH: usize = 200;
+
 /// Formats the entries as a text table.
 pub(crate) fn table(lines: &[Line]) -> String {
     let rows: Vec<[String; 4]> = lines
@@ -84,7 +88,7 @@ pub(crate) fn table(lines: &[Line]) -> String {
             .unwrap_or_default()
     };
     let key_width = width(0);
-    let value_width = width(1);
+    let value_width = width(1).min(MAX_VALUE_WIDTH);
     let source_width = width(2);
     let mut out = String::new();
     for [key, value, source, note] in [&head].into_iter().chain(&rows) {
