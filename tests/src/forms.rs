@@ -305,3 +305,24 @@ pub fn resource(object: &Value) -> String {
         None => plural,
     }
 }
+
+/// Returns YAML values that exceed a limit although few of their scalars can be seen, each with a
+/// part of the expected error. Each value belongs below a key that is not indented.
+pub fn yaml_beyond_limits() -> Vec<(String, &'static str)> {
+    const COUNT: usize = 3_000_000;
+    const TOO_DEEP: &str = "deeper than 100 levels";
+    const TOO_MANY: &str = "more than 500000 keys and values";
+    vec![
+        (format!("{}a\n", "- ".repeat(COUNT)), TOO_DEEP),
+        (format!("{}a\n", "- ".repeat(200)), TOO_DEEP),
+        (format!("  {}a\n", "? ".repeat(COUNT)), TOO_DEEP),
+        (format!("\u{feff}{}a\n", "- ".repeat(COUNT)), TOO_DEEP),
+        (format!("# a\u{2028}{}a\n", "- ".repeat(COUNT)), TOO_DEEP),
+        (format!("- a\u{2029}{}a\n", "- ".repeat(COUNT)), TOO_DEEP),
+        ("- a\u{85}".repeat(COUNT) + "\n", TOO_MANY),
+        ("- \n".repeat(COUNT), TOO_MANY),
+        ("- #\n".repeat(COUNT), TOO_MANY),
+        ("  ? \n".repeat(COUNT), TOO_MANY),
+        (format!("  [{}]\n", "? :,".repeat(COUNT)), TOO_MANY),
+    ]
+}

@@ -14,6 +14,7 @@ mod exposure;
 mod first_steps;
 mod image;
 mod interrupted;
+mod limits;
 mod live;
 mod lost_events;
 mod million;

@@ -4,7 +4,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use ipam_tests::forms::{
-    ENCODINGS, Files, PACKINGS, SYNTAXES, cluster, gzip, tar, velero, write, zip,
+    ENCODINGS, Files, PACKINGS, SYNTAXES, cluster, gzip, tar, velero, write, yaml_beyond_limits,
+    zip,
 };
 use ipam_tests::{program, say, speed};
 use serde_json::Value;
@@ -162,6 +163,31 @@ fn input_beyond_a_limit_is_refused_with_little_memory_and_time() {
             "{why}: {status:?} {error}"
         );
     }
+}
+
+#[test]
+#[ignore = "needs optimisation"]
+fn yaml_values_without_a_scalar_count_towards_the_limits() {
+    let (_dir, folder) = folder();
+    let show = |value: &str| {
+        let dump = format!(
+            "apiVersion: crd.projectcalico.org/v1\nkind: IPPool\nmetadata:\n  name: p\n\
+             spec:\n  cidr: 10.0.0.0/24\n---\n\
+             apiVersion: v1\nkind: Pod\nmetadata:\n  name: a\n  namespace: b\nignored:\n{value}"
+        );
+        write(&folder, &[("f".into(), dump.into())]);
+        shell(&folder, "ulimit -v 1000000 -t 30; $0 show --from f")
+    };
+    for (value, why) in yaml_beyond_limits() {
+        let (_, error, status) = show(&value);
+        assert!(
+            error.contains(why) && status == Some(1),
+            "{value:.20}: {status:?} {error}"
+        );
+    }
+    let (output, error, status) = show(&"- a\n".repeat(400_000));
+    assert_eq!(status, Some(0), "{error}");
+    assert!(output.contains("10.0.0.0/24"), "{output}");
 }
 
 /// Runs `check`, and returns its output, its seconds of CPU and its peak memory in kB.

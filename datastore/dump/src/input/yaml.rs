@@ -1,10 +1,15 @@
 //! A pass over YAML before the parser, which has no limits on depth and size, and shows no anchors.
 //! The pass tells tokens from the content of scalars and comments, and leaves the rest to the parser.
 
+use std::borrow::Cow;
 use std::ops::Range;
 
+use super::encoding::BOM;
 use super::error::InputError;
 use super::limits::{NESTING, VALUES, too_deep, too_many};
+
+/// The characters outside ASCII at which the parser starts a new line.
+const UNICODE_BREAKS: [&str; 3] = ["\u{85}", "\u{2028}", "\u{2029}"];
 
 /// An anchor or an alias.
 #[derive(Debug, PartialEq, Eq)]
@@ -17,26 +22,38 @@ pub(super) struct Name {
 /// Returns the anchors and aliases of a text, in order.
 ///
 /// # Errors
-/// The text has too many values, or brackets that are nested too deeply.
+/// The text has too many values, or collections that are nested too deeply.
 pub(super) fn scan(text: &str) -> Result<Vec<Name>, InputError> {
+    let normalized = with_ascii_breaks(text);
     let mut scanner = Scanner {
-        text: text.as_bytes(),
+        text: normalized.as_bytes(),
         ..Scanner::default()
     };
     let mut names = Vec::new();
     while scanner.at < text.len() {
         names.extend(scanner.step());
-        let why = if scanner.depth > NESTING {
+        let why = if scanner.depth > NESTING || scanner.block_depth > NESTING {
             too_deep()
         } else if scanner.values > VALUES {
             too_many()
         } else {
             continue;
         };
-        let line = 1 + memchr::memchr_iter(b'\n', &scanner.text[..scanner.at]).count();
+        let line = 1 + memchr::memchr_iter(b'\n', &text.as_bytes()[..scanner.at]).count();
         return Err(InputError::syntax(line, why));
     }
     Ok(names)
+}
+
+/// Replaces each byte of a Unicode line break with a line feed, which keeps all positions.
+fn with_ascii_breaks(text: &str) -> Cow<'_, str> {
+    let mut text = Cow::Borrowed(text);
+    if !text.is_ascii() {
+        for line_break in UNICODE_BREAKS {
+            text = Cow::Owned(text.replace(line_break, &"\n".repeat(line_break.len())));
+        }
+    }
+    text
 }
 
 #[derive(Default)]
@@ -47,8 +64,12 @@ struct Scanner<'a> {
     line: usize,
     /// Number of open brackets.
     depth: usize,
+    /// Number of block indicators on this line, each of which is inside the previous one.
+    block_depth: usize,
     /// Number of scalars, aliases and collections so far. Those that are implied count less.
     values: usize,
+    /// Whether no node has followed the last `-`, `?` or `:`.
+    awaits_node: bool,
     /// Column of the first token of what may be a key.
     key: Option<usize>,
     /// The least indentation of a line that continues the current value.
@@ -91,23 +112,38 @@ impl Scanner<'_> {
             b'\n' | b'\r' => {
                 self.line = self.at;
                 self.key = None;
+                self.block_depth = 0;
+            }
+            // The parser skips a byte order mark at the start of any line, as one column.
+            0xef if column == 0 && self.text[self.line..].starts_with(BOM.as_bytes()) => {
+                self.at = self.line + BOM.len();
+                self.line = self.at - 1;
             }
             b'#' => self.skip_while(|byte| !is_break(byte)),
             b']' | b'}' => self.depth = self.depth.saturating_sub(1),
             b',' => {}
-            b':' | b'?' if self.depth > 0 => {}
+            b':' | b'?' if self.depth > 0 => self.indicator(),
             b'-' | b'?' | b':' if self.is_blank(self.at) => {
                 self.inner = 1 + self.key.take().unwrap_or(column);
-                // A dash without a value has the value null.
-                self.values += usize::from(byte != b':' && self.text.get(self.at) != Some(&b' '));
+                self.block_depth += 1;
+                self.indicator();
             }
             _ => {
                 self.key.get_or_insert(column);
                 self.values += 1;
+                self.awaits_node = false;
                 return self.node(byte);
             }
         }
         None
+    }
+
+    /// Counts the value that two indicators in a row imply, which is null or a collection.
+    fn indicator(&mut self) {
+        if self.awaits_node {
+            self.values += 1;
+        }
+        self.awaits_node = true;
     }
 
     /// Reads the token of a node after its first byte.
@@ -197,7 +233,9 @@ mod tests {
             format!("'it''s {content}'"),
             format!("|\n    {content}\n\n    '{content}"),
             format!(">-\r\n    {content}\r"),
+            format!("|\n    {content}\u{2028}    {content}\u{85}\n    '{content}"),
             format!("it's {content}\n    {content}"),
+            format!("it's \u{feff}{content}\u{2029}    {content}"),
             format!("1 # {content}"),
             format!("[a, \"{content}\", it's]"),
         ] {
@@ -217,6 +255,54 @@ mod tests {
     #[test]
     fn brackets_in_strings_do_not_hide_the_depth() {
         let text = format!("a: 1\nb: {}", "[\"]\", ".repeat(NESTING + 1));
+        assert_eq!(scan(&text), Err(InputError::syntax(2, too_deep())));
+    }
+
+    #[test]
+    fn block_indicators_on_one_line_are_nesting() {
+        for indicator in ["- ", "? ", ": "] {
+            let line = format!("{}a\n", indicator.repeat(NESTING));
+            assert_eq!(scan(&line.repeat(2)), Ok(Vec::new()), "{indicator}");
+            assert_eq!(
+                scan(&format!("{line}{indicator}{line}")),
+                Err(InputError::syntax(2, too_deep())),
+                "{indicator}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_list_entry_may_have_all_levels_in_brackets() {
+        let text = format!("- {}{}", "[".repeat(NESTING), "]".repeat(NESTING));
+        assert_eq!(scan(&text), Ok(Vec::new()));
+    }
+
+    #[test]
+    fn each_entry_counts_once_with_or_without_a_scalar() {
+        for entry in ["- a\n", "-\n  a\n", "-\n", "- \n", "- #\n", "? \n"] {
+            assert_eq!(scan(&entry.repeat(VALUES)), Ok(Vec::new()), "{entry:?}");
+            let error = scan(&entry.repeat(VALUES + 2)).expect_err(entry);
+            assert_eq!(error.message, too_many(), "{entry:?}");
+        }
+    }
+
+    #[test]
+    fn a_unicode_line_break_ends_any_token_that_a_line_feed_ends() {
+        let too_nested = "- ".repeat(NESTING + 1);
+        for line_break in ["\u{85}", "\u{2028}", "\u{2029}"] {
+            for token in ["", " b", " # b", " !b", " |\n  b"] {
+                let text = format!("a:{token}{line_break}{too_nested}");
+                // Editors do not start a line there, so the number counts only line feeds.
+                let line = text.lines().count();
+                let expected = Err(InputError::syntax(line, too_deep()));
+                assert_eq!(scan(&text), expected, "{text:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_byte_order_mark_does_not_hide_its_line() {
+        let text = format!("a:\n{BOM}{}", "- ".repeat(NESTING + 1));
         assert_eq!(scan(&text), Err(InputError::syntax(2, too_deep())));
     }
 }
