@@ -12,6 +12,10 @@ config:
     # How long an address must stay leaked. Choose a period no shorter than Calico's, and at least 5m.
     leakGracePeriod: 15m
 
+  # Log who owns each address, for ipamctl history. This history cannot be recorded afterwards.
+  # log:
+  #   tenancies: true
+
   # Pause all releases and repairs.
   # paused: true
 

@@ -6,7 +6,8 @@ use super::spellings::with_file;
 use crate::repo;
 
 /// The first key of each commented paragraph, and what the paragraph adds to the rendered chart.
-const EXAMPLES: [(&str, &[&str]); 4] = [
+const EXAMPLES: [(&str, &[&str]); 5] = [
+    ("log", &["tenancies: true"]),
     ("paused", &["\npaused: true"]),
     ("brake", &["upTo: 812"]),
     ("optOut", &["- shop"]),
