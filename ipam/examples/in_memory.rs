@@ -5,7 +5,7 @@
 use std::net::IpAddr;
 
 use ipam::handle_ids::{self, legacy_pod};
-use ipam::model::{Allocatable, ClusterKind, Node, NodeKind, Pool, PoolKind};
+use ipam::model::{Allocatable, ClusterKind, Config, ConfigKind, Node, NodeKind, Pool, PoolKind};
 use ipam::{AutoAssign, Clock, Error, Family, HandleId, Ipam, MemStore, SystemClock, Table, Use};
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
@@ -70,7 +70,7 @@ async fn del(ipam: &Client, pod: &str, container: &str) -> Result<()> {
     Ok(())
 }
 
-/// Returns a cluster with one node, 16 IPv4 addresses and only one IPv6 address.
+/// Returns a cluster with one node, a block limit, 16 IPv4 addresses and only one IPv6 address.
 async fn cluster() -> Result<MemStore> {
     let store = MemStore::new();
     for (name, cidr, block_size) in [("v4", "10.0.0.0/28", 30), ("v6", "fd00::1/128", 128)] {
@@ -90,12 +90,19 @@ async fn cluster() -> Result<MemStore> {
     let labels = Default::default();
     Table::<NodeKind>::create(&store, &NODE.into(), Node { labels }).await?;
     Table::<ClusterKind>::create(&store, &(), Default::default()).await?;
+    let config = Config {
+        max_blocks_per_host: 4,
+        ..Config::default()
+    };
+    Table::<ConfigKind>::create(&store, &(), config).await?;
     Ok(store)
 }
 
 fn main() -> Result<()> {
     futures::executor::block_on(async {
-        let ipam = Ipam::new(cluster().await?, SystemClock);
+        // Calico accepts a block limit without strict affinity, so clusters can have one.
+        let ipam =
+            Ipam::new(cluster().await?, SystemClock).accepting_limit_without_strict_affinity();
         println!("ADD web-0: {:?}", add(&ipam, "web-0", "c0").await?);
         let refused = add(&ipam, "web-1", "c1").await.expect_err("IPv6 is full");
         println!("ADD web-1: {}", ipam::error::chain(&*refused));
