@@ -25,8 +25,10 @@ pub enum Error {
     NoCalico,
     /// Calico runs, and its objects are not in the Kubernetes API.
     #[error(
-        "Calico runs in this cluster without its CRDs, so it probably uses the etcd datastore, \
-         which ipamctl cannot read. Use `calicoctl ipam check` instead"
+        "Calico runs in this cluster without its CRDs. If Calico uses the etcd datastore, which \
+         ipamctl cannot read, use `calicoctl ipam check` instead. Otherwise, the CRDs were \
+         deleted. Once they are back, run `ipamctl doctor` before you create a pool or restart \
+         calico-node"
     )]
     OtherDatastore,
     /// There is no kubeconfig.

@@ -498,7 +498,8 @@ impl View {
         if self.live && !self.sync.is_empty() && !IPAM.iter().any(served) {
             return Err(NotReady::NotSynced(
                 "IPAM objects, because the API server does not serve them. Calico is not \
-                 installed or stores its data in etcd, so the operator cannot release addresses"
+                 installed, it stores its data in etcd, or its CRDs were deleted, so the operator \
+                 cannot release addresses"
                     .into(),
             ));
         }

@@ -12,7 +12,7 @@ use crate::store::KubeStore;
 pub enum Presence {
     /// No pod of Calico exists.
     NotInstalled,
-    /// Calico runs, so it keeps its data somewhere else.
+    /// Calico runs, so it keeps its data somewhere else, or its CRDs were deleted.
     OtherDatastore,
 }
 

@@ -56,7 +56,7 @@ impl Remedies<'_> {
             Cause::PoolsShareBlocks => vec![see_unless_fatal(
                 &self.facts,
                 &format!(
-                    "replace {} to remove the overlap. This is not urgent",
+                    "replace {} to remove the overlap",
                     Affected::of(names(findings)).phrase(3)
                 ),
                 runbooks::OVERLAPPING_POOLS,

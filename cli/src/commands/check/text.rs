@@ -319,7 +319,10 @@ fn verdict(checked: &Checked) -> String {
 /// Explains the values of the column `STATE` in the format `wide`. A pipe may be searched for them.
 fn state_legend(allocations: &[&CheckedAllocation], screen: &Screen) -> String {
     let meanings = [
-        (LeakState::Grace, "is waiting for its grace period to end"),
+        (
+            LeakState::Grace,
+            "is released after a grace period, which may already have ended",
+        ),
         (LeakState::Due, "is ready to be released"),
         (
             LeakState::WithNode,

@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use crate::support::cluster::{items, text};
 use crate::support::diagnosed::Diagnosed;
 use crate::support::simulated::{created, listed};
+use crate::support::wording::wording;
 
 fn doctor(cluster: &Cluster) -> Diagnosed {
     Diagnosed::of(cluster, &[])
@@ -104,8 +105,10 @@ fn drain_moves_no_pod_into_a_pool_that_overlaps_another() {
 
 #[test]
 fn pools_with_the_same_block_size_are_a_note() {
+    let wording = wording!();
     let found = doctor(&nested(3, json!({})));
     assert_eq!(kinds(found.needs(&[])), ["pools-share-blocks"]);
+    found.worded(&wording);
 }
 
 #[test]

@@ -115,7 +115,8 @@ fn closed_gates_name_their_reason() {
             not_served(&IPAM),
             Some(
                 "IPAM objects, because the API server does not serve them. Calico is not \
-                 installed or stores its data in etcd, so the operator cannot release addresses",
+                 installed, it stores its data in etcd, or its CRDs were deleted, so the operator \
+                 cannot release addresses",
             ),
         ),
         (
