@@ -34,6 +34,7 @@ mod simulation {
     mod plans;
     mod properties;
     mod same_findings;
+    mod steady_leaks;
 }
 
 /// The documentation and the source code themselves.
