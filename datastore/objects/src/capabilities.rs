@@ -98,6 +98,8 @@ impl Feature {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Capabilities {
     release: Option<CalicoRelease>,
+    /// Whether the cluster names a version, even one that cannot be parsed.
+    has_version: bool,
     cluster_type: Vec<String>,
     /// Whether the served schema has the field of a feature; no entry if the schema is unknown.
     served: BTreeMap<Feature, bool>,
@@ -109,6 +111,7 @@ impl Capabilities {
         let words = cluster_type.split(',').map(|w| w.trim().to_lowercase());
         Self {
             release: CalicoRelease::parse(calico_version),
+            has_version: !calico_version.trim().is_empty(),
             cluster_type: words.filter(|word| !word.is_empty()).collect(),
             served: BTreeMap::new(),
         }
@@ -232,9 +235,10 @@ pub fn skips_invalid_reservations(calico: &Capabilities) -> bool {
     calico.release.is_some_and(|r| r >= CalicoRelease(3, 33))
 }
 
-/// Returns whether nothing says how Calico was installed.
+/// Returns whether the cluster type is missing, or may be incomplete. Only calico-node writes the
+/// version and the word `bgp`, so a type without a version does not rule out BGP.
 pub fn is_type_unknown(calico: &Capabilities) -> bool {
-    calico.cluster_type.is_empty()
+    calico.cluster_type.is_empty() || !calico.has_version
 }
 
 /// Adds what the OpenAPI v3 document of an API group says.

@@ -4,6 +4,7 @@ use ipam_objects::ApiGroup;
 use ipam_tests::control_plane::{ControlPlane, create};
 use ipam_tests::lab::cluster::Cluster;
 use serde_json::{Value, json};
+use tempfile::NamedTempFile;
 
 use crate::support::cluster::{Examined as _, text};
 use crate::support::diagnosed::Diagnosed;
@@ -173,12 +174,18 @@ fn the_configuration_of_the_operator_states_the_answer() {
     assert_eq!(commands, ["ipamctl adopt --assigned-by=calico"]);
 }
 
-/// Runs `doctor` on a list with these annotations.
-fn examine(objects: &[Value], annotations: &Value) -> (String, String, Option<i32>) {
+/// Writes a list with these annotations.
+fn annotated_dump(objects: &[Value], annotations: &Value) -> NamedTempFile {
     let list = json!({"apiVersion": "v1", "kind": "List", "items": objects,
         "metadata": {"annotations": annotations}});
     let file = dump(&[]);
     std::fs::write(&file, list.to_string()).expect("written");
+    file
+}
+
+/// Runs `doctor` on a list with these annotations.
+fn examine(objects: &[Value], annotations: &Value) -> (String, String, Option<i32>) {
+    let file = annotated_dump(objects, annotations);
     run(&["doctor", "--from", name(&file)])
 }
 
@@ -200,6 +207,37 @@ fn the_loss_of_all_objects_of_calico_is_not_taken_for_another_ipam() {
     objects.retain(|object| object["kind"] != "ClusterInformation");
     let (diagnosis, ..) = examine(&objects, &json!({"ipam-operator/objects": counts}));
     assert!(diagnosis.contains("--assigned-by calico"), "{diagnosis}");
+}
+
+/// Only calico-node writes the version and the word `bgp`. calico-kube-controllers and Typha
+/// recreate a deleted ClusterInformation without them.
+#[test]
+fn a_cluster_type_without_a_version_does_not_rule_out_lost_blocks() {
+    for (words, version, want) in [
+        ("k8s,kdd", None, &[UNKNOWN][..]),
+        ("typha,kdd", None, &[UNKNOWN]),
+        ("k8s,kdd", Some(""), &[UNKNOWN]),
+        ("k8s,kdd", Some("v3.32.1"), &[]),
+        ("k8s,kdd", Some("master"), &[]),
+        ("k8s,canal,kdd", None, &[]),
+    ] {
+        let mut spec = json!({"clusterType": words, "datastoreReady": true});
+        if let Some(version) = version {
+            spec["calicoVersion"] = version.into();
+        }
+        let mut cluster = without_pool();
+        cluster.0.retain(|o| o["kind"] != "ClusterInformation");
+        let cluster = cluster.calico("ClusterInformation", "default", spec);
+        let counts = "BlockAffinity=0,IPAMBlock=0,IPAMHandle=0,IPPool=0,Namespace=1,Node=1,Pod=2";
+        let file = annotated_dump(&cluster.0, &json!({"ipam-operator/objects": counts}));
+        let result = follow("ipamctl doctor", &["--from", name(&file)]);
+        let problems = result["items"][0]["problems"].as_array().expect("a list");
+        let kinds: Vec<&str> = problems.iter().map(|p| text(&p["kind"])).collect();
+        assert_eq!(kinds, want, "{words} {version:?}");
+        if want.is_empty() {
+            assert_healthy(&result);
+        }
+    }
 }
 
 #[test]
