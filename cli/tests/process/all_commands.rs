@@ -8,6 +8,7 @@ mod confirmations;
 mod conventions;
 mod dumps;
 mod live;
+mod managed_fields;
 mod opt_outs;
 mod other_ipam;
 mod recorded_states;

@@ -17,6 +17,7 @@
 //! | `watch` | the events of the response to a watch request |
 //! | `protobuf` | pods and nodes in protobuf |
 //! | [`item`], [`object`] | objects of lists and watches, as they arrive and decoded |
+//! | [`managed_fields`] | objects whose `managedFields` are too deep to decode |
 //! | `malformed` | why the response to a list or a watch cannot be read |
 //! | [`feed`] | list and watch of one kind |
 //! | [`direct_reads`] | what reads of single objects tell the watches |
@@ -53,6 +54,7 @@ pub mod list;
 pub mod liveness;
 pub mod lookup;
 mod malformed;
+pub mod managed_fields;
 pub mod networks;
 pub mod object;
 mod page;

@@ -9,6 +9,7 @@ use ipam_objects::networks::{
 };
 use serde_json::{Map, Value};
 
+use crate::managed_fields::decode_read_only;
 use crate::reader::ObjectReader;
 use crate::response::unreadable;
 use crate::store::KubeStore;
@@ -89,7 +90,7 @@ async fn read_one(
     path: &str,
 ) -> Result<Networks, StoreError> {
     let body = ObjectReader::new(store).get(kind, path).await?;
-    let object = serde_json::from_slice(&body).map_err(|e| unreadable(kind, &e))?;
+    let object = decode_read_only(body).map_err(|e| unreadable(kind, &e))?;
     Ok(Networks::from_object(&object).unwrap_or_default())
 }
 

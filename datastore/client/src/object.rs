@@ -9,6 +9,7 @@ use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
 use crate::malformed::Malformed;
+use crate::managed_fields::decode_read_only;
 
 /// Namespace (empty for cluster-scoped kinds) and name.
 pub type Name = (String, String);
@@ -115,7 +116,7 @@ pub fn read_object(text: &RawValue, shape: Shape) -> Result<ListedObject, Malfor
         Shape::Core => {
             match CoreObject::deserialize(&mut serde_json::Deserializer::from_str(text.get())) {
                 Ok(core) => ListedObject::from_core(core),
-                Err(e) => ListedObject::from_fields(serde_json::from_str(text.get())?, |map| {
+                Err(e) => ListedObject::from_fields(decode_read_only(text.get())?, |map| {
                     Content::Unclear(map, e.to_string())
                 }),
             }

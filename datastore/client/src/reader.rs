@@ -11,6 +11,7 @@ use serde_json::value::RawValue;
 use crate::connection::Connection;
 use crate::item::Item;
 use crate::list::{ListReader, ListRequest};
+use crate::managed_fields::decode_read_only;
 use crate::object::Shape;
 use crate::response::{Purpose, unreadable};
 use crate::store::KubeStore;
@@ -149,7 +150,7 @@ impl<'a> ObjectReader<'a> {
     ) -> Result<String, StoreError> {
         let mut failed = None;
         let mut take = |item: Item| {
-            match serde_json::from_str(item.json()?.get()) {
+            match decode_read_only(item.json()?.get()) {
                 Ok(item) => f(item),
                 Err(e) => drop(failed.get_or_insert(e)),
             }
@@ -160,7 +161,7 @@ impl<'a> ObjectReader<'a> {
     }
 
     /// Decodes every item of a list, as it arrives, and passes it to `f`. Returns the revision of
-    /// the list.
+    /// the list. The items must not be written back: see [`decode_read_only`].
     pub async fn each<T: DeserializeOwned>(
         self,
         kind: &'static str,

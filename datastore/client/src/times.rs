@@ -7,6 +7,7 @@ use ipam_objects::update::ResourceKind;
 use serde_json::Value;
 
 use crate::connection::Connection;
+use crate::managed_fields::decode_read_only;
 use crate::object::escaped;
 use crate::response::Purpose;
 
@@ -36,9 +37,7 @@ pub async fn object_times(
     };
     let answer = connection.read(Purpose::Get, kind, &path).await;
     let body = answer.into_result(Purpose::Get, kind).ok()?;
-    serde_json::from_slice(&body)
-        .ok()
-        .map(|object| times(&object))
+    decode_read_only(body).ok().map(|object| times(&object))
 }
 
 /// Reads the times from the metadata of an object.

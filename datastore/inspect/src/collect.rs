@@ -18,6 +18,7 @@ use flate2::write::DeflateEncoder;
 use ipam::{Clock as _, MonotonicClock, StoreError, SystemClock};
 use ipam_accounting::{Inventory, Time};
 use ipam_client::lookup::PodAccess;
+use ipam_client::managed_fields::decode_read_only;
 use ipam_client::networks::{networks, tigera_installation};
 use ipam_client::object::fields;
 use ipam_client::response::unreadable;
@@ -281,7 +282,7 @@ fn server_time(store: &KubeStore, start: Time, elapsed: Duration) -> Option<Time
 fn each_object(texts: Texts, each: &mut dyn FnMut(Map<String, Value>)) -> io::Result<()> {
     let bytes = texts.finish()?;
     for text in BufReader::new(DeflateDecoder::new(&bytes[..])).split(0) {
-        each(serde_json::from_slice(&text?)?);
+        each(decode_read_only(text?)?);
     }
     Ok(())
 }

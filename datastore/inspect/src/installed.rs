@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use ipam::StoreError;
 use ipam::store::Freshness;
 use ipam_client::admin::OPERATOR;
+use ipam_client::managed_fields::decode_read_only;
 use ipam_client::object::escaped;
 use ipam_client::reader::ObjectReader;
 use ipam_client::store::KubeStore;
@@ -109,7 +110,7 @@ impl Source {
             escaped(name)
         );
         let body = ObjectReader::new(store).get("ConfigMap", &path).await?;
-        let object: Value = serde_json::from_slice(&body)?;
+        let object: Value = decode_read_only(body)?;
         let text = object["data"][key].as_str().ok_or(ConfigError::NoKey)?;
         Ok(text.to_owned())
     }

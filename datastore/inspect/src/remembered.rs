@@ -7,6 +7,7 @@ use std::fmt;
 use chrono::TimeDelta;
 use ipam::store::Freshness;
 use ipam::{StoreError, Time};
+use ipam_client::managed_fields::decode_read_only;
 use ipam_client::object::escaped;
 use ipam_client::reader::ObjectReader;
 use ipam_client::store::KubeStore;
@@ -193,7 +194,7 @@ async fn get(store: &KubeStore, lease: &LeaseName) -> Result<Option<Value>, Stor
     let name = escaped(&lease.name);
     let path = format!("{LEASES}/namespaces/{namespace}/leases/{name}");
     match ObjectReader::new(store).get("Lease", &path).await {
-        Ok(body) => serde_json::from_slice(&body)
+        Ok(body) => decode_read_only(body)
             .map(Some)
             .map_err(|e| StoreError::Unavailable(format!("Lease {lease} cannot be read: {e}"))),
         Err(StoreError::Absent) => Ok(None),

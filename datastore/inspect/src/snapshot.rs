@@ -9,6 +9,7 @@ use ipam::model::{BlockKind, HandleKind};
 use ipam::store::Kind as _;
 use ipam::{MonotonicClock, StoreError};
 use ipam_client::item::{Item, UnclearItem};
+use ipam_client::managed_fields::decode_read_only;
 use ipam_client::object::{fields, lean_row};
 use ipam_client::reader::ObjectReader;
 use ipam_client::response::unreadable;
@@ -230,7 +231,7 @@ impl<'sink> Reader<'_, 'sink> {
         if list.is_row {
             objects.take_row(list, self.store.group(), &item.json()?)
         } else if list.kind == services::KIND {
-            let service = serde_json::from_str(item.json()?.get())?;
+            let service = decode_read_only(item.json()?.get())?;
             objects.loader.service(&service);
             Ok(())
         } else {
@@ -319,6 +320,8 @@ impl Objects<'_> {
                 return Ok(());
             }
         }
+        // The store must decode a row whole. A row that only this read can decode would seem to
+        // have changed at every confirmation, which hides its findings.
         let mut object = fields(item)?;
         object.insert("apiVersion".into(), list.version.into());
         object.insert("kind".into(), kind.into());
@@ -333,7 +336,7 @@ impl Objects<'_> {
                 self.loader.core(&core);
             }
             Err(UnclearItem { text, why }) => {
-                let whole = serde_json::from_str(text.get())?;
+                let whole = decode_read_only(text.get())?;
                 let error = field_error("object", why.to_string());
                 self.loader.bad_core(list.kind, &whole, &error);
             }

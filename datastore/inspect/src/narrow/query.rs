@@ -4,6 +4,7 @@ use ipam::model::{AffinitySelection, HandleKind};
 use ipam::{HandleId, Owner, StoreError};
 use ipam_client::kinds::shape;
 use ipam_client::list::ListRequest;
+use ipam_client::managed_fields::decode_read_only;
 use ipam_client::object::{Shape, escaped};
 use ipam_client::reader::{ObjectReader, small_page};
 use ipam_client::response::unreadable;
@@ -199,7 +200,7 @@ async fn get(store: &KubeStore, key: &Key) -> Result<Vec<Value>, StoreError> {
     }
     let object_path = format!("{path}/{name}");
     match ObjectReader::new(store).get(kind, &object_path).await {
-        Ok(body) => match serde_json::from_slice::<Value>(&body) {
+        Ok(body) => match decode_read_only::<Value>(body) {
             Ok(object) if object["metadata"]["name"] == name.as_str() => Ok(vec![object]),
             Ok(_) => Err(unreadable(
                 kind,
