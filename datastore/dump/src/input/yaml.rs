@@ -9,7 +9,7 @@ use super::error::InputError;
 use super::limits::{NESTING, VALUES, too_deep, too_many};
 
 /// The characters outside ASCII at which the parser starts a new line.
-const UNICODE_BREAKS: [&str; 3] = ["\u{85}", "\u{2028}", "\u{2029}"];
+pub(super) const UNICODE_BREAKS: [&str; 3] = ["\u{85}", "\u{2028}", "\u{2029}"];
 
 /// An anchor or an alias.
 #[derive(Debug, PartialEq, Eq)]

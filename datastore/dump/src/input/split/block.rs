@@ -8,6 +8,7 @@ use crate::input::error::InputError;
 use crate::input::noise::{FENCE, Noise, is_prose};
 use crate::input::parse::value;
 use crate::input::piece::{List, Piece, TextFormat};
+use crate::input::yaml::UNICODE_BREAKS;
 
 const STRAY: &str = "this line is neither an item of the list nor a field of the document: \
                      remove it if it does not belong to the dump";
@@ -52,6 +53,14 @@ struct Line {
 
 fn indent(line: &[u8]) -> usize {
     line.iter().take_while(|byte| **byte == b' ').count()
+}
+
+/// Returns the length of the Unicode line break with which a text starts.
+fn unicode_break(text: &[u8]) -> Option<usize> {
+    UNICODE_BREAKS
+        .into_iter()
+        .find(|line_break| text.starts_with(line_break.as_bytes()))
+        .map(str::len)
 }
 
 /// Returns the value of a field if the text starts with that field.
@@ -100,7 +109,9 @@ fn hidden_object(frame: &str, base: usize) -> Option<usize> {
 /// indentation `base` and do not end in it.
 fn endless_entries(text: &[u8], base: usize) -> Option<usize> {
     let column = indent(text);
-    let is_inside = |line: &[u8]| indent(line) >= base || line.trim_ascii().is_empty();
+    let is_inside = |line: &[u8]| {
+        indent(line) >= base || line.trim_ascii().is_empty() || unicode_break(line).is_some()
+    };
     let is_endless = text.len() == SHORT && text.split(|byte| *byte == b'\n').all(is_inside);
     (is_endless && text[column..].starts_with(b"- ")).then_some(column)
 }
@@ -235,8 +246,21 @@ impl<E> Splitter<'_, '_, E> {
             {
                 self.inner_list(&mut document, column)?;
             }
+            if matches!(document.mode, Mode::Head | Mode::Entries(_)) {
+                self.take_unicode_breaks(&mut document.held)?;
+            }
         }
         self.end_document(document)
+    }
+
+    /// Moves the Unicode line breaks at the start of a line to `held`. Each is an empty line of a
+    /// string, and the indentation of the next line follows it.
+    fn take_unicode_breaks(&mut self, held: &mut Held) -> Result<(), InputError> {
+        while let Some(length) = unicode_break(self.peek(char::MAX_LEN_UTF8)?) {
+            self.take(length, held);
+            held.check_length()?;
+        }
+        Ok(())
     }
 
     /// Reads the rest of an entry whose last line has the field `items`, if it is a long list.

@@ -85,6 +85,52 @@ fn frames_and_entries_at_any_indentation_join_to_the_text() {
     }
 }
 
+/// kubectl writes a line break of a string before the indentation of the next line.
+#[test]
+fn unicode_line_break_may_follow_a_line_feed_in_a_string() {
+    for (line_break, parsed) in [
+        ("\u{85}", "\n"),
+        ("\u{2028}", "\u{2028}"),
+        ("\u{2029}", "\u{2029}"),
+        ("\u{2029}\u{2028}", "\u{2029}\u{2028}"),
+    ] {
+        // The second line looks like a shell prompt.
+        for line in ["y", "<me@example.org> y"] {
+            let inside = json!({"a": format!("x\n{parsed}{line}"), "b": 1});
+            let at_end = json!({"a": format!("x\n{parsed}")});
+            let text = format!(
+                "items:\n- a: |-\n    x\n{line_break}    {line}\n  b: 1\n\
+                 - a: |+\n    x\n{line_break}\
+                 - a: |+\n    x\n{line_break}\
+                 kind: List\n---\na: |-\n  x\n{line_break}  {line}\nb: 1\n"
+            );
+            assert_eq!(objects(&text), json!([inside, at_end, at_end, inside]));
+            assert_eq!(split(&text).expect("valid").joined, text);
+        }
+    }
+}
+
+#[test]
+fn unicode_line_break_does_not_end_a_long_inner_list() {
+    let filler = "x".repeat(SHORT);
+    let text = format!(
+        "items:\n- items:\n  - a: |-\n      x\n\u{2028}      y\n  - a: {filler}\n  kind: PodList\n\
+         kind: List\n"
+    );
+    assert_eq!(
+        objects(&text),
+        json!([{"a": "x\n\u{2028}y"}, {"a": filler}])
+    );
+}
+
+#[test]
+fn unicode_line_break_hides_nothing_after_the_entries() {
+    for hidden in ["- a: 2", "metadata: {continue: c}"] {
+        let text = format!("items:\n- a: 1\nkind: List\n\u{2028}{hidden}\n");
+        assert_eq!(split(&text).expect_err("invalid").line, 4, "{hidden}");
+    }
+}
+
 #[test]
 fn every_syntax_yields_its_objects_one_by_one() {
     for text in [
