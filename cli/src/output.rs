@@ -249,15 +249,20 @@ impl Screen {
 fn break_lines(text: &str, room: usize) -> Vec<String> {
     let mut lines = Vec::new();
     let mut line = String::new();
+    let mut used = 0;
     for word in text.split_whitespace().map(one_line) {
+        let width = measure_text_width(&word);
         if !line.is_empty() {
-            if measure_text_width(&line) + 1 + measure_text_width(&word) > room {
+            if used + 1 + width > room {
                 lines.push(std::mem::take(&mut line));
+                used = 0;
             } else {
                 line.push(' ');
+                used += 1;
             }
         }
         line.push_str(&word);
+        used += width;
     }
     lines.push(line);
     lines
