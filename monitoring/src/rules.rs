@@ -397,8 +397,9 @@ alerts! {
         "Nothing is releasing leaked addresses$cluster."
         "{{ $value }} leaked [address is||addresses are] past the grace period, but ipam-operator \
          is in audit mode and Calico's garbage collection is off. An upgrade may have reset the \
-         mode. Run `ipamctl check --only leaked --limit 0` to review the leaks, then set `mode: \
-         enforce` under `config` in your values file, or turn Calico's garbage collection back on.";
+         mode. Run `ipamctl check --only leaked --limit 0` to review the leaks. Unless audit \
+         mode is intended, as after a wrong release, set `mode: enforce` under `config` in your \
+         values file, or turn Calico's garbage collection back on.";
     // A replica that has not synced also exports 0 for `OtherCollectorActive`.
     IPAMOtherCollectorReturned Warning "5m"
         "M(ipam_operator_condition{condition=\"OtherCollectorActive\"}) == 1 and on (cluster, \
